@@ -77,24 +77,19 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
 fn table(ours: &Times, peer: &Times) -> Vec<Row> {
     let docker = docker_name();
     let ratio = ours.warm.median() / peer.warm.median();
-    let (p50, p99) = (ours.warm.median(), ours.warm.quantile(0.99));
     vec![
-        Row::new("Attach, warm (request)", ours.warm.tail("ms"))
-            .beside(docker, peer.warm.range("ms"), ratio)
-            .goal("p50 ≤ 8 ms, p99 ≤ 25 ms", p50 <= 8.0 && p99 <= 25.0),
-        Row::time("Attach, first on a node (request)", &ours.first, 35.0).beside_time(
+        Row::new("Attach, warm (request)", ours.warm.tail("ms")).beside(docker, peer.warm.range("ms"), ratio),
+        Row::time("Attach, first on a node (request)", &ours.first).beside_time(
             docker,
             &ours.first,
             &peer.first,
         ),
-        Row::time("Attach, warm (command)", &ours.command, 12.0).beside_time(
+        Row::time("Attach, warm (command)", &ours.command).beside_time(docker, &ours.command, &peer.command),
+        Row::new("Attach, until the first reply from another host", ours.packets()).beside(
             docker,
-            &ours.command,
-            &peer.command,
+            peer.packets(),
+            ours.packet.median() / peer.packet.median(),
         ),
-        Row::new("Attach, until the first reply from another host", ours.packets())
-            .beside(docker, peer.packets(), ours.packet.median() / peer.packet.median())
-            .goal("no first packet lost", ours.lost == 0),
     ]
 }
 

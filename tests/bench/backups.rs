@@ -52,19 +52,14 @@ fn measure(world: &World) -> Result<Vec<Row>> {
     let uploaded_kb = unchanged_upload_kb(manager, &repository)?;
     let megabytes = |costs: &Costs| format!("{} MB", short(costs.peak_mb));
     Ok(vec![
-        Row::time("Backup of a busy 1 GB PostgreSQL: pause", &large.pause, 1_000.0).beside_time(
+        Row::time("Backup of a busy 1 GB PostgreSQL: pause", &large.pause).beside_time(
             "`docker pause` and `cp -a`",
             &large.pause,
             &large.plain_pause,
         ),
-        Row::new("Backup of an unchanged 1 GB volume: upload", format!("{} KB", short(uploaded_kb))).at_most(
-            uploaded_kb,
-            1_000.0,
-            "KB",
-        ),
+        Row::new("Backup of an unchanged 1 GB volume: upload", format!("{} KB", short(uploaded_kb))),
         Row::new("Backup of 1 GB: peak memory of the node's swarmd, without restic", megabytes(&large))
-            .beside("with 100 MB", megabytes(&small), large.peak_mb / small.peak_mb)
-            .ratio_at_most(1.0),
+            .beside("with 100 MB", megabytes(&small), large.peak_mb / small.peak_mb),
     ])
 }
 

@@ -49,28 +49,6 @@ impl Client {
         Ok((took, answer.sandbox.context("an answer without a sandbox")?))
     }
 
-    /// Attaches all namespaces at the same time over this one connection. Returns the time and the sandbox of each.
-    pub fn attach_all(&self, network: &str, names: &[String]) -> Result<Vec<(Duration, v1::Sandbox)>> {
-        self.runtime.block_on(async {
-            let one = |name: &String| {
-                let (mut local, request) = (self.local(), request(network, name));
-                tokio::spawn(async move {
-                    let begun = Instant::now();
-                    let answer = local.attach(request).await;
-                    (begun.elapsed(), answer)
-                })
-            };
-            let tasks: Vec<_> = names.iter().map(one).collect();
-            let mut all = Vec::new();
-            for task in tasks {
-                let (took, answer) = task.await?;
-                let answer = answer.map_err(|status| anyhow::anyhow!("{}", status.message()))?.into_inner();
-                all.push((took, answer.sandbox.context("an answer without a sandbox")?));
-            }
-            Ok(all)
-        })
-    }
-
     pub fn detach(&self, name: &str) -> Result<()> {
         let request = v1::DetachRequest { reference: name.to_owned(), network: String::new() };
         self.wait(self.local().detach(request)).map(drop)

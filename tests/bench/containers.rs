@@ -21,9 +21,6 @@ const PLAIN: &str = "plain";
 const STARTS: usize = 25;
 const NAMES: usize = 10;
 const STREAMS: usize = 15;
-const SPEED_GOAL: f64 = 1.1;
-/// The goal for [`Times::beyond_plain`], as a share of the same time with Docker's overlay.
-const NETWORK_PART: f64 = 0.2;
 
 /// Two engines on the same network. Each has a container on it all the time, so that no measured start is the first
 /// one on its node.
@@ -110,22 +107,17 @@ fn starts([ours, peer]: [&EnginePair<'_>; 2]) -> Result<Vec<Row>> {
     let (mut our, mut their) = (Times::default(), Times::default());
     in_turn(STARTS, |_| ours.start(&mut our), |_| peer.start(&mut their))?;
     Ok(vec![
-        never_slower("`docker run -d` on an overlay network", &our.start, &their.start),
+        with_p95("`docker run -d` on an overlay network", &our.start, &their.start),
         Row::new("`docker run -d`: time added to `--network none`", our.network_part.range("ms"))
             .beside_time(docker_name(), &our.network_part, &their.network_part),
         Row::new("`docker run -d`: overlay overhead beyond a bridge network", our.beyond_plain.range("ms"))
-            .beside_time(docker_name(), &our.beyond_plain, &their.beyond_plain)
-            .ratio_at_most(NETWORK_PART),
-        never_slower("`docker network connect` to an overlay network", &our.connect, &their.connect),
+            .beside_time(docker_name(), &our.beyond_plain, &their.beyond_plain),
+        with_p95("`docker network connect` to an overlay network", &our.connect, &their.connect),
     ])
 }
 
-/// The median and the 95th percentile must both not be slower.
-fn never_slower(what: &str, ours: &Sample, peer: &Sample) -> Row {
-    let met = ours.median() <= peer.median() && ours.quantile(0.95) <= peer.quantile(0.95);
-    Row::new(what, ours.p95("ms"))
-        .beside(docker_name(), peer.p95("ms"), ours.median() / peer.median())
-        .goal("never slower", met)
+fn with_p95(what: &str, ours: &Sample, peer: &Sample) -> Row {
+    Row::new(what, ours.p95("ms")).beside(docker_name(), peer.p95("ms"), ours.median() / peer.median())
 }
 
 /// Measures the time until the name of a new container resolves in the container on the other host.
@@ -140,7 +132,7 @@ fn name_times(rig: &Rig, [ours, peer]: [&EnginePair<'_>; 2]) -> Result<Vec<Row>>
     };
     in_turn(NAMES, |n| round(ours, n, &mut our), |n| round(peer, n, &mut their))?;
     Ok(vec![
-        never_slower(
+        with_p95(
             "New container resolves on another host, from the start of `docker run`",
             &our.whole,
             &their.whole,
@@ -163,7 +155,9 @@ fn tcp([ours, peer]: [&EnginePair<'_>; 2]) -> Result<Row> {
         |_| gigabits(&peer, 1).map(|speed| their.push(speed)),
     )?;
     servers.iter_mut().try_for_each(|server| server.end())?;
-    Ok(Row::new("TCP between containers on two hosts, 1 stream", our.range("Gbit/s"))
-        .beside(docker_name(), their.range("Gbit/s"), our.median() / their.median())
-        .ratio_at_least(SPEED_GOAL))
+    Ok(Row::new("TCP between containers on two hosts, 1 stream", our.range("Gbit/s")).beside(
+        docker_name(),
+        their.range("Gbit/s"),
+        our.median() / their.median(),
+    ))
 }

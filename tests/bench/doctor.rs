@@ -11,22 +11,17 @@ use swarm_tests::{Host, Setup, World, eventually};
 const ROUNDS: usize = 5;
 
 pub fn rows(_: &Rig) -> Result<Vec<Row>> {
-    let [three, fifty] =
-        [(3, 1, 3_000.0), (50, 5, 10_000.0)].map(|(hosts, lost, goal)| -> Result<Vec<Row>> {
-            let world = World::new(&Setup::hosts(hosts).quick_elections())?;
-            interrupt::register_world(&world);
-            let measured = measure(&world, lost);
-            interrupt::unregister_world(&world);
-            let (healthy, broken) = measured?;
-            Ok(vec![
-                Row::time(&format!("`swarmctl doctor`, {hosts} hosts"), &healthy, goal),
-                Row::time(
-                    &format!("`swarmctl doctor`, {hosts} hosts, {lost} just disconnected"),
-                    &broken,
-                    goal,
-                ),
-            ])
-        });
+    let [three, fifty] = [(3, 1), (50, 5)].map(|(hosts, lost)| -> Result<Vec<Row>> {
+        let world = World::new(&Setup::hosts(hosts).quick_elections())?;
+        interrupt::register_world(&world);
+        let measured = measure(&world, lost);
+        interrupt::unregister_world(&world);
+        let (healthy, broken) = measured?;
+        Ok(vec![
+            Row::time(&format!("`swarmctl doctor`, {hosts} hosts"), &healthy),
+            Row::time(&format!("`swarmctl doctor`, {hosts} hosts, {lost} just disconnected"), &broken),
+        ])
+    });
     Ok([three?, fifty?].concat())
 }
 

@@ -1,20 +1,13 @@
 //! Updates BENCHMARKS.md and docs/development/benchmarks.md in place. A page owns its sections, its prose and the order of its rows; a
 //! result replaces the table row with the same name. To add a measurement, add a row with its name to a table.
 
-use crate::report::{MISSED, Row};
+use crate::report::Row;
 use anyhow::{Context, Result};
-use std::fmt::Write;
 use std::fs;
 
 const SUMMARY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../BENCHMARKS.md");
 const DETAILS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/development/benchmarks.md");
-/// Paragraphs that each have the prefix of a row's name in the first line, and then why that row misses its goal. The first match counts.
-const REASONS: &str = include_str!("reasons.txt");
-const NO_REASON: &str = "The cause has not been analyzed.";
-const CAUSES_LINK: &str =
-    "These are missed ([causes](docs/development/benchmarks.md#causes-of-missed-goals)):";
 
-#[derive(Debug, PartialEq, Eq)]
 struct Pages {
     summary: String,
     details: String,
@@ -29,34 +22,14 @@ impl Pages {
     fn lines(&self) -> impl Iterator<Item = &str> {
         self.summary.lines().chain(self.details.lines())
     }
-
-    /// The summary names the missed goals of both pages, and the details give their causes.
-    fn with_missed_goals(&self) -> Result<Self> {
-        let ending = format!("| {MISSED} |");
-        let missed: Vec<&str> =
-            self.lines().filter(|line| line.ends_with(&ending)).filter_map(row_name).collect();
-        let met = self.lines().filter(|line| line.ends_with("| yes |")).count();
-        let mut names = format!("{met} of {} goals are met. {CAUSES_LINK}\n\n", met + missed.len());
-        let mut causes = String::new();
-        for name in missed {
-            writeln!(names, "- {name}")?;
-            writeln!(causes, "- **{name}**\n  {}", reason(name).trim_end().replace('\n', "\n  "))?;
-        }
-        Ok(Self {
-            summary: replace_section(&self.summary, "Missed goals", &names)?,
-            details: replace_section(&self.details, "Causes of missed goals", &causes)?,
-        })
-    }
 }
 
-/// Replaces these rows, and rewrites the lists of missed goals.
 pub fn update_rows(rows: &[Row]) -> Result<()> {
     let old = Pages::read()?;
     for row in rows.iter().filter(|row| !old.lines().any(|line| row_name(line) == Some(row.what.as_str()))) {
         eprintln!("bench: no page has this row; add it to a table:\n{}", row.line());
     }
     let new = Pages { summary: replace_rows(&old.summary, rows), details: replace_rows(&old.details, rows) };
-    let new = new.with_missed_goals()?;
     fs::write(SUMMARY, new.summary).context(SUMMARY)?;
     fs::write(DETAILS, new.details).context(DETAILS)
 }
@@ -88,11 +61,6 @@ fn replace_section(page: &str, title: &str, body: &str) -> Result<String> {
     Ok(format!("{before}{heading}\n{body}{after}"))
 }
 
-fn reason(name: &str) -> &'static str {
-    let mut reasons = REASONS.split("\n\n").filter_map(|paragraph| paragraph.split_once('\n'));
-    reasons.find(|(prefix, _)| name.starts_with(*prefix)).map_or(NO_REASON, |(_, reason)| reason)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -100,16 +68,15 @@ mod tests {
     #[test]
     fn result_replaces_only_the_row_with_its_name() {
         let page = replace_rows("| a | 1 |\n| ab | 2 |\n", &[Row::new("a", "3")]);
-        assert_eq!(page, "| a | 3 |  |  |  |  |\n| ab | 2 |\n");
+        assert_eq!(page, "| a | 3 |  |  |\n| ab | 2 |\n");
     }
 
     #[test]
-    fn checked_in_pages_have_unique_rows_and_list_the_missed_goals() {
+    fn checked_in_pages_have_unique_rows() {
         let pages = Pages::read().unwrap();
         let mut seen = std::collections::BTreeSet::new();
         for name in pages.lines().filter_map(row_name).filter(|name| !["Measurement", "---"].contains(name)) {
             assert!(seen.insert(name), "two rows are named {name:?}");
         }
-        assert_eq!(pages.with_missed_goals().unwrap(), pages);
     }
 }

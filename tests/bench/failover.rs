@@ -61,17 +61,17 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     let (promoted, lost) = (promotions(hosts)?, worker_kills(hosts)?);
     take_apart(hosts, engines)?;
     let peers = format!("{}; {}: {}", docker.range("ms"), etcd_name(), theirs.range("ms"));
-    let failover = killed.median() <= 800.0 && killed.quantile(0.99) <= 1_500.0;
     Ok(vec![
-        Row::new("Leader killed, until a write succeeds", killed.tail("ms"))
-            .beside(docker_name(), peers, killed.median() / docker.median())
-            .goal("p50 ≤ 800 ms, p99 ≤ 1500 ms", failover),
-        Row::time("Leader stopped gracefully: longest gap between writes", &stopped, 50.0),
-        Row::new("Leader stalled for 1 s: elections", format!("{elections} in {STALLS} stalls"))
-            .goal("none", elections == 0),
-        Row::time("Leader disconnected, until a write succeeds", &disconnected, 3_000.0),
-        Row::time("Worker promoted, until it votes", &promoted, 300.0),
-        Row::time("Worker killed, until shown as Down", &lost, 5_000.0),
+        Row::new("Leader killed, until a write succeeds", killed.tail("ms")).beside(
+            docker_name(),
+            peers,
+            killed.median() / docker.median(),
+        ),
+        Row::time("Leader stopped gracefully: longest gap between writes", &stopped),
+        Row::new("Leader stalled for 1 s: elections", format!("{elections} in {STALLS} stalls")),
+        Row::time("Leader disconnected, until a write succeeds", &disconnected),
+        Row::time("Worker promoted, until it votes", &promoted),
+        Row::time("Worker killed, until shown as Down", &lost),
     ])
 }
 

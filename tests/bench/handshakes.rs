@@ -48,8 +48,8 @@ fn measure(hosts: &[Host]) -> Result<Vec<Row>> {
     })?;
     let took = begun.elapsed();
     let (server, own) = (cpu::of(leader.daemon_pid()?)? - server_before, cpu::own()? - own_before);
-    let undisturbed =
-        term(caller)? == term_before && caller.nodes()?.iter().all(|node| node.status == "Ready");
+    ensure!(term(caller)? == term_before, "the handshakes caused an election");
+    ensure!(caller.nodes()?.iter().all(|node| node.status == "Ready"), "a node is not ready");
     ensure!(caller.nodes()?.len() == HOSTS, "a node is missing");
     let (server, own) = (server / COUNT as f64, own / COUNT as f64);
     Ok(vec![
@@ -62,8 +62,7 @@ fn measure(hosts: &[Host]) -> Result<Vec<Row>> {
                 took.as_secs_f64(),
                 writes.max()
             ),
-        )
-        .goal("no election, no node missed", undisturbed),
+        ),
     ])
 }
 

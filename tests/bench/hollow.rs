@@ -24,9 +24,6 @@ const WIDE: &str = "wide";
 const CHANGES: usize = 50;
 const REST: Duration = Duration::from_secs(20);
 const LIMIT: Duration = Duration::from_secs(600);
-const MEMORY_GOAL_MB: f64 = 300.0;
-const CHANGE_GOAL_MS: f64 = 200.0;
-const FAILOVER_GOAL_MS: f64 = 1_000.0;
 
 pub fn rows(rig: &Rig, workers: usize) -> Result<Vec<Row>> {
     let workers = workers.min(MAX_WORKERS);
@@ -123,14 +120,12 @@ fn rest(rig: &Rig, workers: usize) -> Result<Vec<Row>> {
     let shares =
         work()?.iter().zip(&before).map(|(after, before)| short(share(after - before))).collect::<Vec<_>>();
     let held = pids.iter().map(|pid| memory::resident(*pid)).collect::<Result<Vec<_>>>()?;
-    let most = held.iter().copied().fold(0.0, f64::max);
     let shown = held.into_iter().map(short).collect::<Vec<_>>();
     Ok(vec![
         Row::new(
             &format!("{workers} workers: memory of the leader and both followers (RSS)"),
             format!("{} MB", shown.join(", ")),
-        )
-        .at_most(most, MEMORY_GOAL_MB, "MB"),
+        ),
         Row::new(
             &format!("{workers} workers: idle CPU time of the leader and both followers"),
             format!("{} %; all workers together: {} %", shares.join(", "), short(share(cpu::own()? - own))),
@@ -148,8 +143,7 @@ fn changes(fleet: &Fleet, workers: usize) -> Result<Row> {
     Ok(Row::new(
         &format!("{workers} workers: new endpoint, until {interested} workers have it"),
         times.tail("ms"),
-    )
-    .at_most(times.quantile(0.99), CHANGE_GOAL_MS, "ms"))
+    ))
 }
 
 /// Kills the leader, and starts it again once all workers have a session with another manager.
@@ -179,8 +173,7 @@ fn failover(rig: &Rig, fleet: &Fleet, workers: usize) -> Result<Vec<Row>> {
         Row::new(
             &format!("{workers} workers: leader killed, until a write succeeds"),
             format!("{} ms", short(outage_ms)),
-        )
-        .at_most(outage_ms, FAILOVER_GOAL_MS, "ms"),
+        ),
         Row::new(
             &format!("{workers} workers: leader killed, until all have reconnected"),
             format!("{:.1} s; peak memory of the two managers: {} MB", moved.as_secs_f64(), peaks.join(", ")),

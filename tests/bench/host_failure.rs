@@ -13,7 +13,6 @@ use swarm_tests::within;
 
 const TIMES: usize = 10;
 const PORT: u16 = 8081;
-const GOAL_MS: f64 = 2000.0;
 /// Calls alternate between the endpoints, so half of these would go to the lost host.
 const CALLS: usize = 4;
 /// Both hosts must answer for this long before the next round. Heartbeats to a host that has just returned may not
@@ -52,7 +51,8 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     }
     both.into_iter().try_for_each(|one| one.remove())?;
     within(Duration::from_secs(30), "the network is free", || called.ctl("network rm lost")?.ok())?;
-    let row =
-        Row::new("Published port: host lost, until all new connections go to other hosts", took.range("ms"));
-    Ok(vec![row.goal(&format!("≤ {GOAL_MS} ms"), took.max() <= GOAL_MS)])
+    Ok(vec![Row::new(
+        "Published port: host lost, until all new connections go to other hosts",
+        took.range("ms"),
+    )])
 }

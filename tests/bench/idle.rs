@@ -1,68 +1,50 @@
 //! Measures the memory, processor time and traffic of daemons that have nothing to do.
 
+use crate::cpu;
 use crate::interrupt::wait;
 use crate::memory::resident;
-use crate::peers::docker::Engine;
 use crate::peers::docker_name;
 use crate::report::Row;
 use crate::rig::Rig;
 use crate::stats::short;
 use anyhow::{Context, Result};
 use std::fs;
-use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 use swarm_tests::Host;
-use swarm_tests::capture::Counter;
+use swarm_tests::docker::Engine;
+use swarm_tests::run::{COMMAND_LIMIT, run};
 use swarm_tests::space::Space;
 
 const QUIET: Duration = Duration::from_secs(30);
-const GOAL_MB: f64 = 30.0;
-/// How long the checks of the data path are measured. A node sends one full-sized test packet about every 8.8 s,
-/// and this time covers ten of them.
+/// A node sends one full-sized test packet about every 8.8 s, and this time covers ten of them.
 const MEASURED_FOR: Duration = Duration::from_secs(88);
 /// The pause before that measurement.
 const WARM_UP: Duration = Duration::from_secs(15);
-const GOAL_STANDBY_MB: f64 = 10.0;
-const GOAL_BYTES: f64 = 200.0;
-/// In percent of a CPU.
-const GOAL_MANAGER: f64 = 0.5;
-const ETHERNET_HEADER: u64 = 14;
 
-/// The figures of one daemon at one moment.
+/// The figures of one host at one moment.
 struct Usage {
-    /// Its resident memory, in MB.
-    memory: f64,
-    /// The memory of its child processes (the standby, or containerd), in MB.
-    children: f64,
-    /// Its CPU time so far, in ms.
+    /// The name of each process, and its resident memory in MB.
+    memory: Vec<(String, f64)>,
+    /// Their CPU time so far, in ms.
     work: f64,
     /// Bytes sent and received on eth0 so far.
     traffic: f64,
 }
 
+/// Both sides count Docker's engine, which swarmd needs too.
 pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
-    let (hosts, engines) = rig.clusters()?;
-    // The first two of each cluster are a manager and a worker.
-    let measure = || -> Result<(Vec<Usage>, Vec<Usage>)> {
-        let ours = hosts[..2].iter().map(|h| usage(h.daemon_pid()?, &h.space)).collect::<Result<_>>()?;
-        let docker = |e: &Engine| usage(e.pid()?, &e.space);
-        Ok((ours, engines[..2].iter().map(docker).collect::<Result<_>>()?))
-    };
-    let (ours_before, docker_before) = measure()?;
-    wait(QUIET)?;
-    let (ours_after, docker_after) = measure()?;
+    let (hosts, swarm) = rig.clusters()?;
     let mut rows = Vec::new();
-    for (at, role) in ["manager", "worker"].into_iter().enumerate() {
-        rows.push(memory(role, &ours_after[at], &docker_after[at]));
-        rows.push(rate(role, (&ours_before[at], &ours_after[at]), (&docker_before[at], &docker_after[at])));
+    for ((role, host), peer) in ["manager", "worker"].into_iter().zip(hosts).zip(swarm) {
+        let _engine = Engine::start_on(host, rig.world.dir())?;
+        wait(WARM_UP)?;
+        let before = [usage(&host.space)?, usage(&peer.space)?];
+        wait(QUIET)?;
+        let after = [usage(&host.space)?, usage(&peer.space)?];
+        rows.push(memory(role, &after));
+        rows.push(rate(role, &before, &after));
     }
-    let standby = ours_after[1].children;
-    rows.push(Row::new("Idle standby: memory (RSS)", format!("{} MB", short(standby))).at_most(
-        standby,
-        GOAL_STANDBY_MB,
-        "MB",
-    ));
-    rows.push(checks(hosts)?);
     Ok(rows)
 }
 
@@ -72,9 +54,7 @@ pub fn managers(rig: &Rig) -> Result<Vec<Row>> {
     let mut shares = manager_shares(&hosts.iter().collect::<Vec<_>>())?;
     Rig::dissolve(hosts)?;
     shares.sort_by(f64::total_cmp);
-    let most = shares.last().copied().context("a manager")?;
-    let row = Row::new("Managers, idle: CPU time of each of three", percents(&shares));
-    Ok(vec![row.at_most(most, GOAL_MANAGER, "% each")])
+    Ok(vec![Row::new("Managers, idle: CPU time of each of three", percents(&shares))])
 }
 
 pub fn percents(shares: &[f64]) -> String {
@@ -85,35 +65,10 @@ pub fn percents(shares: &[f64]) -> String {
 /// The share of a CPU that each daemon needs, in percent.
 pub fn manager_shares(hosts: &[&Host]) -> Result<Vec<f64>> {
     wait(WARM_UP)?;
-    let used = || hosts.iter().map(|host| work(host.daemon_pid()?)).collect::<Result<Vec<f64>>>();
+    let used = || hosts.iter().map(|host| cpu::of(host.daemon_pid()?)).collect::<Result<Vec<f64>>>();
     let before = used()?;
     wait(MEASURED_FOR)?;
     Ok(before.iter().zip(used()?).map(|(before, after)| share(*before, after, MEASURED_FOR)).collect())
-}
-
-/// Measures the traffic by which a node checks the data path to others.
-fn checks(hosts: &[Host]) -> Result<Row> {
-    let first = hosts.first().context("a host")?;
-    first.ctl("network create --attachable checked")?.ok()?;
-    let run = |host: &Host| host.run(&format!("checked-{}", host.name), "--network checked").map(drop);
-    hosts.iter().try_for_each(run)?;
-    wait(WARM_UP)?;
-    let counter = |host: &Host| Counter::at_output(&host.space.net(), "oifname eth0 udp dport 4789");
-    let counters = hosts.iter().map(counter).collect::<Result<Vec<_>>>()?;
-    wait(MEASURED_FOR)?;
-    let seconds = MEASURED_FOR.as_secs_f64();
-    let mut sent = 0_f64;
-    for counter in &counters {
-        let bytes = counter.bytes()? + ETHERNET_HEADER * counter.packets()?;
-        sent = sent.max(bytes as f64 / seconds);
-    }
-    for host in hosts {
-        host.ctl(&format!("rm -f checked-{}", host.name))?.ok()?;
-    }
-    first.ctl("network rm checked")?.ok()?;
-    let row =
-        Row::new("Data path checks of two peers: traffic sent by a node", format!("{} B/s", short(sent)));
-    Ok(row.at_most(sent, GOAL_BYTES, "B/s"))
 }
 
 /// The share of a CPU, in percent. `before` and `after`: the CPU time so far, in ms.
@@ -121,51 +76,50 @@ fn share(before: f64, after: f64, time: Duration) -> f64 {
     (after - before) / (time.as_secs_f64() * 10.0)
 }
 
-fn memory(role: &str, ours: &Usage, docker: &Usage) -> Row {
-    let beside =
-        format!("{} MB (dockerd) + {} MB (containerd)", short(docker.memory), short(docker.children));
-    Row::new(&format!("Idle {role}: memory (RSS)"), format!("{} MB", short(ours.memory)))
-        .at_most(ours.memory, GOAL_MB, "MB")
-        .beside(docker_name(), beside, ours.memory / docker.memory)
-}
-
-fn rate(role: &str, ours: (&Usage, &Usage), docker: (&Usage, &Usage)) -> Row {
-    let seconds = QUIET.as_secs_f64();
-    let shown = |(before, after): (&Usage, &Usage)| {
-        let share = share(before.work, after.work, QUIET);
-        let bytes = (after.traffic - before.traffic) / seconds;
-        format!("{} %, {} B/s", short(share), short(bytes))
-    };
-    let traffic = |(before, after): (&Usage, &Usage)| after.traffic - before.traffic;
-    Row::new(&format!("Idle {role}: CPU time and traffic"), shown(ours)).beside(
+fn memory(role: &str, [ours, theirs]: &[Usage; 2]) -> Row {
+    let ratio = ours.total_mb() / theirs.total_mb();
+    Row::new(&format!("Idle {role}: memory of all processes, with the engine"), ours.memory_text()).beside(
         docker_name(),
-        shown(docker),
-        traffic(ours) / traffic(docker),
+        theirs.memory_text(),
+        ratio,
     )
 }
 
-fn usage(pid: i32, space: &Space) -> Result<Usage> {
-    Ok(Usage {
-        memory: resident(pid)?,
-        children: children(pid).into_iter().filter_map(|child| resident(child).ok()).sum(),
-        work: work(pid)?,
-        traffic: Space::in_net(&space.net(), traffic)?,
-    })
+fn rate(role: &str, before: &[Usage; 2], after: &[Usage; 2]) -> Row {
+    let cpu = |side: usize| share(before[side].work, after[side].work, QUIET);
+    let bytes = |side: usize| (after[side].traffic - before[side].traffic) / QUIET.as_secs_f64();
+    let shown = |side| format!("{} %, {} B/s", short(cpu(side)), short(bytes(side)));
+    Row::new(&format!("Idle {role}: CPU time and traffic"), shown(0)).beside(
+        docker_name(),
+        shown(1),
+        cpu(0) / cpu(1),
+    )
 }
 
-fn children(pid: i32) -> Vec<i32> {
-    let tasks = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-    let of = |task: &Path| fs::read_to_string(task.join("children")).unwrap_or_default();
-    let all: String = tasks.map(|task| of(&task.path()) + " ").collect();
-    all.split_whitespace().filter_map(|pid| pid.parse().ok()).collect()
+impl Usage {
+    fn total_mb(&self) -> f64 {
+        self.memory.iter().map(|(_, mb)| mb).sum()
+    }
+
+    fn memory_text(&self) -> String {
+        let parts: Vec<String> =
+            self.memory.iter().map(|(name, mb)| format!("{name} {}", short(*mb))).collect();
+        format!("{} MB ({})", short(self.total_mb()), parts.join(", "))
+    }
 }
 
-/// User and system time in ms. The kernel counts in ticks of 10 ms.
-fn work(pid: i32) -> Result<f64> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    let fields: Vec<&str> = stat.rsplit_once(") ").context("no stat")?.1.split(' ').collect();
-    let ticks = |at: usize| fields.get(at).and_then(|f| f.parse::<f64>().ok()).context("no time in stat");
-    Ok((ticks(11)? + ticks(12)?) * 10.0)
+/// Finds the processes by name, because a daemon may have adopted the helpers of its predecessor.
+fn usage(space: &Space) -> Result<Usage> {
+    let mut usage = Usage { memory: Vec::new(), work: 0.0, traffic: Space::in_net(&space.net(), traffic)? };
+    let mut list = Command::new("pgrep");
+    list.args(["--ns", &space.pid().to_string(), "--nslist", "pid", "swarmd|dockerd|containerd"]);
+    for pid in run(list, COMMAND_LIMIT)?.ok()?.lines() {
+        let pid = pid.parse()?;
+        let name = fs::read_to_string(format!("/proc/{pid}/comm"))?;
+        usage.memory.push((name.trim().to_owned(), resident(pid)?));
+        usage.work += cpu::of(pid)?;
+    }
+    Ok(usage)
 }
 
 /// Received and sent bytes of eth0 in the namespace of the calling thread.

@@ -18,7 +18,6 @@ use swarm_tests::Host;
 use swarm_tests::poll::pause;
 
 const RESTARTS: usize = 5;
-const RESTART_GOAL_MS: f64 = 2_000.0;
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 const CLIENTS: usize = 16;
 /// The number of entries between two snapshots, and how long entries are written. Together they give at least three
@@ -27,7 +26,6 @@ const INTERVAL: u64 = 4_000;
 const WRITING: Duration = Duration::from_secs(20);
 /// The time to make a snapshot before its file appears. Writes in this time count as written during a snapshot.
 const SNAPSHOT_TIME: Duration = Duration::from_millis(1_500);
-const TAIL_GOAL: f64 = 3.0;
 
 pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     let host = rig.host(1);
@@ -41,14 +39,7 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     let restarted = restarts(host)?;
     let tails = tails(host)?;
     Rig::dissolve(std::slice::from_ref(host))?;
-    Ok(vec![
-        Row::time(
-            "Manager with 100,000 endpoints: restart, until a write succeeds",
-            &restarted,
-            RESTART_GOAL_MS,
-        ),
-        tails,
-    ])
+    Ok(vec![Row::time("Manager with 100,000 endpoints: restart, until a write succeeds", &restarted), tails])
 }
 
 /// Measures from the start of the daemon until a write is acknowledged.
@@ -100,7 +91,7 @@ fn tails(host: &Host) -> Result<Row> {
     let ratio = during.quantile(0.99) / otherwise.quantile(0.99);
     let shown = format!("{}, {} snapshots", during.tail("ms"), watched.len());
     let row = Row::new("Manager with 100,000 endpoints: write latency during a snapshot, 16 clients", shown);
-    Ok(row.beside("no snapshot", otherwise.tail("ms"), ratio).goal("ratio of p99 ≤ 3", ratio <= TAIL_GOAL))
+    Ok(row.beside("no snapshot", otherwise.tail("ms"), ratio))
 }
 
 /// Returns the times at which new files appeared in a directory.

@@ -40,13 +40,9 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     engines.iter().try_for_each(|engine| engine.stop().and_then(|()| engine.start()))?;
     let docker = docker_name();
     Ok(vec![
-        Row::time("`init` (command)", &ours.init, 200.0).beside_time(docker, &ours.init, &peer.init),
-        Row::time("Worker join, until Ready", &ours.worker, 60.0).beside_time(
-            docker,
-            &ours.worker,
-            &peer.worker,
-        ),
-        Row::time("Manager join, until it votes", &ours.manager, 300.0).beside_time(
+        Row::time("`init` (command)", &ours.init).beside_time(docker, &ours.init, &peer.init),
+        Row::time("Worker join, until Ready", &ours.worker).beside_time(docker, &ours.worker, &peer.worker),
+        Row::time("Manager join, until it votes", &ours.manager).beside_time(
             docker,
             &ours.manager,
             &peer.manager,

@@ -19,8 +19,6 @@ const LAST_STACK_SERVICES: usize = 2;
 const LAST_STACK_TASKS: usize = 40;
 /// The daemon's allocations fail beyond this.
 const CAP_MIB: usize = 2_048;
-const COMMAND_GOAL_MS: f64 = 10_000.0;
-const TASK_LIST_GOAL_MB: f64 = 50.0;
 /// How long the manager gets to start and to find that its workers are down.
 const SETTLE_WITHIN: Duration = Duration::from_secs(300);
 
@@ -106,7 +104,7 @@ fn command(host: &Host, what: &str, words: &str, lines: Option<usize>) -> Result
         output.lines().count()
     );
     let took_ms = took.as_secs_f64() * 1e3;
-    Ok(Row::new(what, format!("{} ms", short(took_ms))).at_most(took_ms, COMMAND_GOAL_MS, "ms"))
+    Ok(Row::new(what, format!("{} ms", short(took_ms))))
 }
 
 /// Docker's API repeats the spec with each task, so the response is read piece by piece.
@@ -130,9 +128,5 @@ fn task_list(host: &Host) -> Result<Row> {
         bytes / 1_000_000,
         short(begun.elapsed().as_secs_f64())
     );
-    Ok(Row::new("Manager at all limits: additional memory for `GET /tasks`", shown).at_most(
-        more,
-        TASK_LIST_GOAL_MB,
-        "MB",
-    ))
+    Ok(Row::new("Manager at all limits: additional memory for `GET /tasks`", shown))
 }

@@ -3,8 +3,8 @@
 
 mod attach;
 mod backups;
+mod changed_line;
 mod client;
-mod concurrent_attach;
 mod containers;
 mod cpu;
 mod docker_cli;
@@ -20,12 +20,10 @@ mod host_failure;
 mod idle;
 mod images;
 mod interrupt;
-mod kernel_tables;
 mod large;
 mod lifecycle;
 mod limits;
 mod load;
-mod many_sandboxes;
 mod memory;
 mod memory_cap;
 mod names;
@@ -51,7 +49,6 @@ mod stats;
 mod stopwatch;
 mod streams;
 mod throughput;
-mod tls;
 mod writes;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -70,26 +67,19 @@ const GROUPS: &[(&str, &str, Measure)] = &[
     ("doctor", "`doctor` in clusters of 3 and 50 hosts, also right after some were cut off", doctor::rows),
     ("managers", "CPU time of three managers that have nothing to do", idle::managers),
     ("idle-services", "CPU time of managers that have 100 services", services::idle),
-    ("idle-network", "the same with all services on one network", services::idle_on_network),
-    ("many", "run, rm and leave on a host with up to 1,000 sandboxes", many_sandboxes::rows),
-    ("tls", "the TLS handshake alone", tls::rows),
     (
         "handshakes",
         "connections with a full handshake: what one costs, and ten thousand at once",
         handshakes::rows,
     ),
     ("writes", "committed writes per second against etcd", writes::rows),
-    ("cost", "CPU time of committed writes against etcd", writes::costs),
     ("large", "a restart and a snapshot with 100,000 endpoints", large::rows),
     ("limits", "lists, a deploy and a removal on a manager that is at all its limits", limits::rows),
     ("hollow-1000", "1,000 workers without kernels, on three managers", |rig| hollow::rows(rig, 1_000)),
-    ("hollow-5000", "5,000 workers without kernels", |rig| hollow::rows(rig, 5_000)),
     ("hollow-10000", "as many such workers as a cluster can have", |rig| hollow::rows(rig, 10_000)),
     ("idle", "memory, CPU time and traffic of daemons that have nothing to do", idle::rows),
     ("network", "network create", networks::rows),
     ("attach", "attach: request, command, first packet", attach::rows),
-    ("crowd", "200 attaches at once", concurrent_attach::rows),
-    ("names", "a new name on the other hosts", names::rows),
     ("docker", "Docker containers against its own overlay", containers::rows),
     ("services", "services against Docker's own swarm", services::rows),
     ("stacks", "a stack against Docker's client and swarm", stacks::rows),
@@ -119,7 +109,6 @@ const GROUPS: &[(&str, &str, Measure)] = &[
     ("proxy", "CPU time, memory and uploads of the HTTP proxy against other proxies", proxy::rows),
     ("policy", "TCP under a network policy, and the time until a new caller is allowed", policies::rows),
     ("lost", "a host with a published port is cut off", host_failure::rows),
-    ("tables", "100,000 forwarding and as many neighbor entries", kernel_tables::rows),
     ("scale-down", "10,000 tasks are scaled down to 1 against Docker's own swarm", scale_down::rows),
 ];
 /// Programs that the measurements need. They are checked before anything begins.

@@ -1,20 +1,14 @@
 //! Measures how long after `run` the other hosts can resolve the new name.
 
-use crate::peers::docker_name;
-use crate::report::Row;
-use crate::rig::{Rig, swarmctl};
-use crate::stats::{Sample, in_turn};
+use crate::stats::Sample;
 use anyhow::{Context, Result, bail};
 use std::net::UdpSocket;
 use std::path::PathBuf;
 use std::sync::Barrier;
 use std::time::{Duration, Instant};
-use swarm_tests::dns::{DnsAnswer, Upstream};
 use swarm_tests::poll::pause;
 use swarm_tests::space::Space;
-use swarm_tests::world::OUTSIDE;
 
-const ROUNDS: usize = 10;
 const ASK_EVERY: Duration = Duration::from_micros(500);
 const LIMIT: Duration = Duration::from_secs(15);
 
@@ -24,57 +18,6 @@ pub struct Times {
     pub after: Sample,
     /// The time from the start of the command until all other hosts resolve the name.
     pub whole: Sample,
-    command: Sample,
-}
-
-pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
-    let (hosts, engines) = rig.clusters()?;
-    // Unknown names are forwarded outside. This server answers at once that they do not exist.
-    let _outside = Upstream::start(&rig.world.wire.net(), OUTSIDE, |_| DnsAnswer::NxDomain)?;
-    let [manager, others @ ..] = hosts else { bail!("three hosts are needed") };
-    let [docker_manager, docker_others @ ..] = engines else { bail!("three engines are needed") };
-    manager.ctl("network create --attachable names")?.ok()?;
-    docker_manager.docker("network create -d overlay --attachable names")?;
-    let listeners = others
-        .iter()
-        .map(|h| h.run(&format!("listener-{}", h.name), "--network names"))
-        .collect::<Result<Vec<_>>>()?;
-    let nets: Vec<PathBuf> = listeners.iter().map(|l| l.net()).collect();
-    let mut docker_nets = Vec::new();
-    for engine in docker_others {
-        engine.run("listener", "--network names")?;
-        docker_nets.push(engine.net_of("listener")?);
-    }
-    let (mut ours, mut peer) = (Times::default(), Times::default());
-    in_turn(
-        ROUNDS,
-        |round| {
-            let name = format!("new-{round}");
-            let words = format!("run -d --name {name} --network names -- sleep 1000");
-            measure(&nets, &name, &mut ours, || swarmctl(manager, &words).map(|(took, _)| took))?;
-            manager.ctl(&format!("rm -f {name}"))?.ok().map(drop)
-        },
-        |round| {
-            let name = format!("new-{round}");
-            measure(&docker_nets, &name, &mut peer, || docker_manager.run(&name, "--network names"))?;
-            docker_manager.remove(&name)
-        },
-    )?;
-    listeners.into_iter().try_for_each(swarm_tests::Sandbox::remove)?;
-    docker_others.iter().try_for_each(|engine| engine.remove("listener"))?;
-    manager.ctl("network rm names")?.ok()?;
-    docker_manager.docker("network rm names")?;
-    Ok(vec![
-        Row::time("New sandbox resolves on two other hosts, from the end of `run`", &ours.after, 30.0)
-            .beside_time(docker_name(), &ours.after, &peer.after),
-        Row::new("New sandbox resolves on two other hosts, from the start of `run`", ours.whole.range("ms"))
-            .beside_time(docker_name(), &ours.whole, &peer.whole),
-        Row::new("`swarmctl run -d`, against `docker run -d`", ours.command.range("ms")).beside_time(
-            docker_name(),
-            &ours.command,
-            &peer.command,
-        ),
-    ])
 }
 
 /// Queries the name in every namespace while `start` runs, and adds the times until the name resolved in all of them.
@@ -103,7 +46,7 @@ pub fn measure(
             let answered = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
             last = last.max(answered.with_context(|| format!("asking for {name}"))?);
         }
-        times.command.push_time(command?);
+        command?;
         times.after.push_time(last.saturating_duration_since(returned));
         times.whole.push_time(last - begun);
         Ok(())

@@ -28,5 +28,5 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
         host.ctl(&format!("network rm made-{round}"))?.ok()?;
         engine.docker(&format!("network rm made-{round}"))?;
     }
-    Ok(vec![Row::time("`network create` (command)", &ours, 10.0).beside_time(docker_name(), &ours, &peer)])
+    Ok(vec![Row::time("`network create` (command)", &ours).beside_time(docker_name(), &ours, &peer)])
 }

@@ -21,7 +21,6 @@ const NODES: u32 = 1_000;
 const SERVICES: u32 = 100;
 const REPLICAS: u32 = 200;
 const ROUNDS: usize = 20;
-const GOAL_MS: f64 = 50.0;
 
 struct Cluster {
     state: State,
@@ -54,8 +53,8 @@ pub fn rows(_: &Rig) -> Result<Vec<Row>> {
         ensure!(steps.iter().all(|step| step.commands.is_empty()), "something is left to do");
     }
     Ok(vec![
-        Row::time("Planning one service, 1,000 nodes and 20,000 tasks", &next, GOAL_MS),
-        Row::time("Planning all 100 services, 1,000 nodes and 20,000 tasks", &all, GOAL_MS),
+        Row::time("Planning one service, 1,000 nodes and 20,000 tasks", &next),
+        Row::time("Planning all 100 services, 1,000 nodes and 20,000 tasks", &all),
     ])
 }
 

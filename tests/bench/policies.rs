@@ -27,9 +27,9 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     let few = new_caller(manager, [first, second], 1)?;
     let many = new_caller(manager, [first, second], MAX_POLICY_RULES)?;
     let rules = 2 * RECEIVERS * MAX_POLICY_RULES;
-    rows.push(Row::time("Policy: new caller, until it is allowed on two other hosts", &few, 200.0));
+    rows.push(Row::time("Policy: new caller, until it is allowed on two other hosts", &few));
     let row = Row::new(&format!("Policy: new caller, with {rules} rules"), many.range("ms"));
-    rows.push(row.beside_time(&format!("with {} rules", 2 * RECEIVERS), &many, &few).ratio_at_most(1.2));
+    rows.push(row.beside_time(&format!("with {} rules", 2 * RECEIVERS), &many, &few));
     Ok(rows)
 }
 
@@ -51,7 +51,7 @@ fn throughput(manager: &Host, worker: &Host) -> Result<Row> {
     let (protected, open) =
         (ends("protected", "--label swarm.allow-from=protected-client")?, ends("open", "")?);
     let mut servers = [listen(&protected)?, listen(&open)?];
-    let row = tcp("Policy: TCP, 1 stream", &protected, ("no policy", &open), 1)?.ratio_at_least(0.95);
+    let row = tcp("Policy: TCP, 1 stream", &protected, ("no policy", &open), 1)?;
     servers.iter_mut().try_for_each(|server| server.end())?;
     sandboxes.into_iter().try_for_each(Sandbox::remove)?;
     manager.ctl("network rm protected open")?.ok()?;

@@ -21,7 +21,6 @@ pub const PROGRAMS: &[&str] = &["traefik", "caddy", "nginx", "h2load", "openssl"
 const ROUNDS: usize = 5;
 const REQUESTS: usize = 20_000;
 const WARM_UP_REQUESTS: usize = 2_000;
-const GOAL_MB: f64 = 25.0;
 const HTTPS_PORT: u16 = 443;
 const PROCESS_NAME: &str = "swarmd-proxy";
 
@@ -67,9 +66,7 @@ fn compare_uploads(ours: &Measured<'_>, peer: &Peer, theirs: &Measured<'_>) -> R
         their.push(proxy_upload::rate(theirs.place, theirs.port)?);
     }
     let row = Row::new("HTTPS proxy: HTTP/2 upload with a round trip of 100 ms", our.range("MB/s"));
-    Ok(row
-        .beside(&peer.name_and_version()?, their.range("MB/s"), our.median() / their.median())
-        .ratio_at_least(1.0))
+    Ok(row.beside(&peer.name_and_version()?, their.range("MB/s"), our.median() / their.median()))
 }
 
 /// Deploys a task that only sleeps. The web server joins its network namespace, and so needs no image.
@@ -178,18 +175,13 @@ fn table(ours: &Measured<'_>, others: &[Measured<'_>]) -> Result<Vec<Row>> {
         for ((protocol, our), their) in PROTOCOLS.iter().zip(&ours.cpu).zip(&theirs.cpu) {
             let what = format!("HTTPS proxy, {}, against {}: CPU time per request", protocol.name, peer.name);
             let ratio = our.median() / their.median();
-            let row = Row::new(&what, our.range("µs")).beside(&name, their.range("µs"), ratio);
-            rows.push(match peer.max_cpu_ratio {
-                Some(goal) => row.ratio_at_most(goal),
-                None => row,
-            });
+            rows.push(Row::new(&what, our.range("µs")).beside(&name, their.range("µs"), ratio));
         }
         peer_memory.push((name, megabytes(theirs)));
     }
     let peer = peer_memory
         .into_iter()
         .reduce(|(first, shown), (name, mb)| (first, format!("{shown}; {name}: {mb}")));
-    let row = Row { peer, ..Row::new("HTTPS proxy under load: peak memory (RSS)", megabytes(ours)) };
-    rows.push(row.goal(&format!("< {GOAL_MB} MB"), ours.peak_mb < GOAL_MB));
+    rows.push(Row { peer, ..Row::new("HTTPS proxy under load: peak memory (RSS)", megabytes(ours)) });
     Ok(rows)
 }

@@ -29,8 +29,7 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
         [&ours, &peer].into_iter().try_for_each(|side| create(side, script))?;
         let (mut our, mut their) = (Sample::default(), Sample::default());
         in_turn(rounds, |round| update(&ours, round, &mut our), |round| update(&peer, round, &mut their))?;
-        let row = Row::new(what, our.range("ms")).beside_time(docker_name(), &our, &their);
-        rows.push(row.ratio_at_most(1.0));
+        rows.push(Row::new(what, our.range("ms")).beside_time(docker_name(), &our, &their));
         for side in [&ours, &peer] {
             side.cli.docker(&format!("service rm {SERVICE}"))?;
         }

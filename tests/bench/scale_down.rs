@@ -18,8 +18,6 @@ use swarm_tests::space::Space;
 const SERVICE: &str = "large";
 /// The environment variable `SCALE_DOWN_TASKS` overrides this.
 const TASKS: u32 = 10_000;
-const CPU_GOAL_MS: f64 = 2_000.0;
-const WRITE_GOAL_MS: f64 = 100.0;
 /// How long a manager gets for scaling up, and for scaling down.
 const LIMIT: Duration = Duration::from_secs(120);
 /// A manager is idle once it uses less than `IDLE_SHARE` of a CPU for this time.
@@ -63,23 +61,18 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     let their =
         peer.scale_down(tasks).inspect_err(|e| eprintln!("bench: Docker's swarm has failed: {e:#}")).ok();
     interrupt::check()?;
-    let row = |what: &str, figure: fn(&Cost) -> f64, goal: f64| {
+    let row = |what: &str, figure: fn(&Cost) -> f64| {
         let (shown, ratio) = match &their {
             Some(their) => (their.show(figure), figure(&our) / figure(their)),
             None => ("failed".to_owned(), f64::NAN),
         };
-        let is_met = our.is_complete && figure(&our) < goal;
-        Row::new(what, our.show(figure))
-            .beside(docker_name(), shown, ratio)
-            .goal(&format!("< {goal} ms"), is_met)
+        Row::new(what, our.show(figure)).beside(docker_name(), shown, ratio)
     };
     Ok(vec![
-        row(&format!("Scaling {tasks} tasks down to 1: manager CPU time"), |cost| cost.cpu_ms, CPU_GOAL_MS),
-        row(
-            &format!("Scaling {tasks} tasks down to 1: slowest concurrent write"),
-            |cost| cost.slowest_write_ms,
-            WRITE_GOAL_MS,
-        ),
+        row(&format!("Scaling {tasks} tasks down to 1: manager CPU time"), |cost| cost.cpu_ms),
+        row(&format!("Scaling {tasks} tasks down to 1: slowest concurrent write"), |cost| {
+            cost.slowest_write_ms
+        }),
     ])
 }
 

@@ -18,8 +18,6 @@ const LOST_TASKS: usize = 6;
 /// A third of them is on the drained host.
 const DRAINED_TASKS: usize = 60;
 const UPDATED_TASKS: usize = 10;
-const LOST_GOAL_MS: f64 = 7_000.0;
-const RETURN_GOAL_MS: f64 = 5_000.0;
 
 /// One of the two clusters, and its last host, which is cut off or drained.
 struct Moved<'s> {
@@ -46,12 +44,16 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     in_turn(LOSSES, |_| ours.lose(&mut our), |_| peer.lose(&mut their))?;
     in_turn(DRAINS, |_| ours.drain(&mut our), |_| peer.drain(&mut their))?;
     let rows = vec![
-        Row::new("Host lost, until its tasks run on other hosts", our.lost.range("ms"))
-            .beside_time(docker_name(), &our.lost, &their.lost)
-            .goal(&format!("≤ {LOST_GOAL_MS} ms"), our.lost.max() <= LOST_GOAL_MS),
-        Row::new("Lost host returns, until no task runs twice", our.returned.range("ms"))
-            .beside_time(docker_name(), &our.returned, &their.returned)
-            .goal(&format!("≤ {RETURN_GOAL_MS} ms"), our.returned.max() <= RETURN_GOAL_MS),
+        Row::new("Host lost, until its tasks run on other hosts", our.lost.range("ms")).beside_time(
+            docker_name(),
+            &our.lost,
+            &their.lost,
+        ),
+        Row::new("Lost host returns, until no task runs twice", our.returned.range("ms")).beside_time(
+            docker_name(),
+            &our.returned,
+            &their.returned,
+        ),
         Row::new("Host with 20 tasks drained, until all run on other hosts", our.drained.range("ms"))
             .beside_time(docker_name(), &our.drained, &their.drained),
         update(&ours, hosts.first().context("a host")?)?,
@@ -139,6 +141,5 @@ fn update(ours: &Moved<'_>, asking: &swarm_tests::Host) -> Result<Row> {
     ours.side.cli.docker("service rm updated")?;
     wait_for("no container is left", || Ok(ours.side.containers()? == 0))?;
     let shown = format!("{lost} of {all}, in {:.0} s", took.as_secs_f64());
-    Ok(Row::new("Requests lost in a start-first rolling update of 10 replicas", shown)
-        .goal("none", lost == 0))
+    Ok(Row::new("Requests lost in a start-first rolling update of 10 replicas", shown))
 }

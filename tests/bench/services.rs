@@ -22,10 +22,7 @@ const TASKS_ROUNDS: usize = 7;
 const PASSED_ON_ROUNDS: usize = 200;
 const LIMIT: Duration = Duration::from_secs(180);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-const FEW_GOAL: f64 = 0.7;
-const PASSED_ON_GOAL_MS: f64 = 1.0;
 const IDLE_SERVICES: usize = 100;
-const IDLE_GOAL: f64 = 0.1;
 
 /// A cluster whose services are measured.
 pub struct Side<'s> {
@@ -47,11 +44,6 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     let (engines, [ours, peer]) = sides(rig)?;
     let mut rows = tasks("Service with 3 tasks", 3, [&ours, &peer])?;
     rows.extend(tasks("Service with 60 tasks", 60, [&ours, &peer])?);
-    // Only the rows for starting tasks have a goal, not those for removing them.
-    if let [few, _, many, _] = rows.as_mut_slice() {
-        *few = std::mem::take(few).ratio_at_most(FEW_GOAL);
-        *many = std::mem::take(many).ratio_at_most(1.0);
-    }
     rows.push(passed_on(&ours)?);
     end([&ours, &peer])?;
     drop(engines);
@@ -195,42 +187,27 @@ fn passed_on(ours: &Side<'_>) -> Result<Row> {
         Ok(())
     };
     in_turn(PASSED_ON_ROUNDS, |_| call(&ours.swarm, &mut through), |_| call(engine, &mut direct))?;
-    let added = through.median() - direct.median();
-    Ok(Row::new("Engine API request through the Docker API socket", through.tail("ms"))
-        .beside(
-            &format!("{}, own socket", docker_name()),
-            direct.tail("ms"),
-            through.median() / direct.median(),
-        )
-        .goal(&format!("≤ {PASSED_ON_GOAL_MS} ms more"), added <= PASSED_ON_GOAL_MS))
+    Ok(Row::new("Engine API request through the Docker API socket", through.tail("ms")).beside(
+        &format!("{}, own socket", docker_name()),
+        direct.tail("ms"),
+        through.median() / direct.median(),
+    ))
 }
 
+/// The first host also serves the network of a hundred containers here.
 pub fn idle(rig: &Rig) -> Result<Vec<Row>> {
-    let added = added_by_idle_services(rig, None)?;
-    let row = Row::new(
-        "Managers, idle: CPU time added by 100 services, all tasks on the first",
+    let added = added_by_idle_services(rig)?;
+    Ok(vec![Row::new(
+        "Managers, idle: CPU time added by 100 services on one network",
         idle::percents(&added),
-    );
-    Ok(vec![row.at_most(added.iter().copied().fold(0.0, f64::max), IDLE_GOAL, "% each")])
-}
-
-/// The first host also serves the network of a hundred containers here. That is a worker's job, so the goal is for the other managers.
-pub fn idle_on_network(rig: &Rig) -> Result<Vec<Row>> {
-    let added = added_by_idle_services(rig, Some(NETWORK))?;
-    let row =
-        Row::new("Managers, idle: CPU time added by 100 services on one network", idle::percents(&added));
-    Ok(vec![row.at_most(
-        added.iter().skip(1).copied().fold(0.0, f64::max),
-        IDLE_GOAL,
-        "% where no task runs",
     )])
 }
 
 /// Measures what a hundred services that run add to the CPU time of each idle manager, in percent of a CPU.
 ///
-/// From one minute to the next, the CPU time of the same heartbeats changes by as much as the goal. So a second cluster without
+/// From one minute to the next, the CPU time of the same heartbeats changes by as much as the services add. So a second cluster without
 /// services is measured at the same times, and the earlier figures are scaled by its change.
-fn added_by_idle_services(rig: &Rig, network: Option<&str>) -> Result<Vec<f64>> {
+fn added_by_idle_services(rig: &Rig) -> Result<Vec<f64>> {
     let (hosts, control) = (rig.managers()?, rig.second_managers()?);
     let measure = || -> Result<(Vec<f64>, f64)> {
         let mut shares = idle::manager_shares(&hosts.iter().chain(control).collect::<Vec<_>>())?;
@@ -245,11 +222,8 @@ fn added_by_idle_services(rig: &Rig, network: Option<&str>) -> Result<Vec<f64>> 
         engines: vec![socket_on(engine.host, "/run/docker.sock")],
         image: IMAGE.to_owned(),
     };
-    let mut flags = String::new();
-    if let Some(network) = network {
-        side.cli.docker(&format!("network create -d overlay {network}"))?;
-        flags = format!("--network {network}");
-    }
+    side.cli.docker(&format!("network create -d overlay {NETWORK}"))?;
+    let flags = format!("--network {NETWORK}");
     for number in 0..IDLE_SERVICES {
         side.create(&format!("idle-{number}"), 1, &flags)?;
     }

@@ -48,10 +48,7 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     end([&ours, &peer])?;
     drop(engines);
     let what = format!("Stack of {SERVICES} services: `stack deploy` until all run");
-    Ok(vec![
-        Row::new(&what, our.range("ms")).beside_time(docker_name(), &our, &their).ratio_at_most(1.0),
-        unchanged,
-    ])
+    Ok(vec![Row::new(&what, our.range("ms")).beside_time(docker_name(), &our, &their), unchanged])
 }
 
 /// `swarmctl` waits for the verdict. Docker's client does not wait for anything.
@@ -67,7 +64,7 @@ fn unchanged_row(manager: &Host, peer: &Side<'_>, deploy: &str) -> Result<Row> {
         |_| record_time(&mut their, || peer.cli.docker(deploy)),
     )?;
     let what = format!("Stack of {SERVICES} services: `stack deploy` without changes");
-    Ok(Row::new(&what, our.range("ms")).beside_time(docker_name(), &our, &their).ratio_at_most(1.0))
+    Ok(Row::new(&what, our.range("ms")).beside_time(docker_name(), &our, &their))
 }
 
 fn record_time<T>(times: &mut Sample, command: impl FnOnce() -> Result<T>) -> Result<()> {

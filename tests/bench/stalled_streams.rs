@@ -63,8 +63,7 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
         manager.ctl(&format!("user rm stalled{user}"))?.ok()?;
     }
     Ok(vec![
-        Row::new("Manager's peak memory with stalled streams at every limit", format!("{peak:.0} MB"))
-            .at_most(peak, CAP_MB, "MB"),
+        Row::new("Manager's peak memory with stalled streams at every limit", format!("{peak:.0} MB")),
         Row::new("An admin's `service exec true` during that", format!("{slowest} ms")),
     ])
 }

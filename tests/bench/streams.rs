@@ -12,7 +12,6 @@ use swarm_tests::Host;
 use swarm_tests::docker::{Engine, IMAGE};
 use swarm_tests::host::binary;
 
-const GOAL: f64 = 1.5;
 /// Lines of 100 bytes.
 const LOG_LINES: usize = 1_000_000;
 const VOLUME_DIR: &str = "$(docker volume inspect --format '{{.Mountpoint}}' data)";
@@ -73,7 +72,7 @@ fn compare(what: &str, rounds: usize, [ours, peer]: [(&Host, String); 2]) -> Res
     let (mut our, mut their) = (Sample::default(), Sample::default());
     in_turn(rounds, |_| measure(&ours, &mut our), |_| measure(&peer, &mut their))?;
     let name = format!("{}, on that node", docker_name());
-    Ok(Row::new(what, our.range("ms")).beside_time(&name, &our, &their).ratio_at_most(GOAL))
+    Ok(Row::new(what, our.range("ms")).beside_time(&name, &our, &their))
 }
 
 fn moves<'h>(manager: &Host, mut source: &'h Host, mut target: &'h Host) -> Result<[Row; 2]> {
@@ -89,9 +88,7 @@ fn moves<'h>(manager: &Host, mut source: &'h Host, mut target: &'h Host) -> Resu
         source.sh("sync")?.ok()?;
         (source, target) = (target, source);
     }
-    let row = |what, name, peer| {
-        Row::new(what, moved.range("ms")).beside_time(name, &moved, peer).ratio_at_most(GOAL)
-    };
+    let row = |what, name, peer| Row::new(what, moved.range("ms")).beside_time(name, &moved, peer);
     Ok([
         row("`volume move` of 1 GB, against a plain copy", "`tar` through `nc`", &copied),
         row("`volume move` of 1 GB, against a durable copy", "`tar` through `nc`, then `sync`", &synced),

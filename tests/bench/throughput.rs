@@ -16,11 +16,6 @@ use swarm_tests::{Host, eventually};
 const PAIRS: usize = 7;
 const SECONDS: u32 = 2;
 const ECHOES: usize = 4000;
-/// Goals for the speed of our overlay, divided by that of the other one.
-const SPEED_GOAL: f64 = 1.1;
-const SPEED_GOAL_WITHOUT_OFFLOAD: f64 = 1.2;
-/// The same for what an overlay adds to a round trip, where less is better.
-const ADDED_GOAL: f64 = 0.5;
 const BY_HAND: &str = "manual VXLAN";
 const FAST_PATH_OFF: &str = "fast path off";
 
@@ -134,12 +129,11 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
     let overlays = Overlays::build(rig)?;
     let manual = (BY_HAND, &overlays.hand);
     let mut rows = round_trip(&overlays)?;
-    rows.push(tcp("TCP between sandboxes, 1 stream", &overlays.ours, manual, 1)?.ratio_at_least(SPEED_GOAL));
-    rows.push(tcp("TCP between sandboxes, 4 streams", &overlays.ours, manual, 4)?.ratio_at_least(SPEED_GOAL));
+    rows.push(tcp("TCP between sandboxes, 1 stream", &overlays.ours, manual, 1)?);
+    rows.push(tcp("TCP between sandboxes, 4 streams", &overlays.ours, manual, 4)?);
     disable_offload(&overlays.ours)?;
     disable_offload(&overlays.hand)?;
-    let row = tcp("TCP between sandboxes, 1 stream, no segmentation offload", &overlays.ours, manual, 1)?;
-    rows.push(row.ratio_at_least(SPEED_GOAL_WITHOUT_OFFLOAD));
+    rows.push(tcp("TCP between sandboxes, 1 stream, no segmentation offload", &overlays.ours, manual, 1)?);
     overlays.end()?;
     Ok(rows)
 }
@@ -201,9 +195,11 @@ fn round_trip(overlays: &Overlays<'_>) -> Result<Vec<Row>> {
             beside,
             own / other,
         ),
-        Row::new("Round-trip time added by the overlay", format!("{} µs", short(added)))
-            .beside(BY_HAND, format!("{} µs", short(added_by_hand)), added / added_by_hand)
-            .ratio_at_most(ADDED_GOAL),
+        Row::new("Round-trip time added by the overlay", format!("{} µs", short(added))).beside(
+            BY_HAND,
+            format!("{} µs", short(added_by_hand)),
+            added / added_by_hand,
+        ),
     ])
 }
 

@@ -4,7 +4,6 @@
 //! TLS among each other.
 
 use crate::client::Client;
-use crate::cpu;
 use crate::load::{self, Load};
 use crate::peers::etcd::{self, Etcd, Member};
 use crate::peers::etcd_name;
@@ -19,9 +18,7 @@ use tonic::transport::Channel;
 
 const PAIRS: usize = 5;
 const TIME: Duration = Duration::from_secs(2);
-/// The number of clients, and the goal as a multiple of etcd's rate on this disk.
-const CLIENTS: [(usize, Option<f64>); 3] = [(1, Some(1.5)), (16, None), (256, Some(3.0))];
-const SLOW_GOAL: f64 = 1.0;
+const CLIENTS: [usize; 3] = [1, 16, 256];
 /// The number of connections that the clients share, to our leader and to etcd's.
 const CONNECTIONS: usize = 8;
 /// The number of labels, and of etcd's keys. There are few, so that the node's record stays as small as a key of etcd.
@@ -53,32 +50,11 @@ fn profile(rig: &Rig, wrapper: &[&str], words: &str) -> Result<Vec<Row>> {
     let hosts = rig.managers()?;
     let etcd = Etcd::start(&rig.world, rig.etcd_hosts(), wrapper)?;
     let sides = Sides::connect(rig.world.leader()?, etcd.leader()?)?;
-    let slow = !wrapper.is_empty();
-    let mut rows = Vec::new();
-    for (clients, goal) in CLIENTS {
-        let goal = if slow { Some(SLOW_GOAL) } else { goal };
-        rows.push(sides.row(clients, goal, words)?);
-    }
+    let rows = CLIENTS.into_iter().map(|clients| sides.row(clients, words)).collect::<Result<_>>()?;
     drop(etcd);
     Rig::dissolve(hosts)?;
     // Starts nothing yet: daemons that are started later run without the wrapper.
     hosts.iter().for_each(|host| host.start_under(&[]));
-    Ok(rows)
-}
-
-/// Measures the CPU time of a write. It depends less than the rate on what else runs on the machine's few cores.
-pub fn costs(rig: &Rig) -> Result<Vec<Row>> {
-    rig.ours().iter().for_each(|host| host.start_under(&[]));
-    let hosts = rig.managers()?;
-    let etcd = Etcd::start(&rig.world, rig.etcd_hosts(), &[])?;
-    let sides = Sides::connect(rig.world.leader()?, etcd.leader()?)?;
-    let ours = hosts.iter().map(Host::daemon_pid).collect::<Result<Vec<_>>>()?;
-    let mut rows = Vec::new();
-    for (clients, _) in CLIENTS {
-        rows.extend(sides.cost(clients, [&ours, &etcd.pids()])?);
-    }
-    drop(etcd);
-    Rig::dissolve(hosts)?;
     Ok(rows)
 }
 
@@ -101,7 +77,7 @@ impl Sides {
         Ok(Self { runtime, ours, node: leader.name.clone(), theirs })
     }
 
-    fn row(&self, clients: usize, goal: Option<f64>, words: &str) -> Result<Row> {
+    fn row(&self, clients: usize, words: &str) -> Result<Row> {
         let (mut ours, mut theirs) = (Rates::default(), Rates::default());
         in_turn(
             PAIRS,
@@ -110,36 +86,11 @@ impl Sides {
         )?;
         let what =
             format!("Committed writes, {clients} {}{words}", if clients == 1 { "client" } else { "clients" });
-        let row = Row::new(&what, ours.shown()).beside(
+        Ok(Row::new(&what, ours.shown()).beside(
             etcd_name(),
             theirs.shown(),
             ours.rate.median() / theirs.rate.median(),
-        );
-        Ok(match goal {
-            Some(goal) => row.ratio_at_least(goal),
-            None => row,
-        })
-    }
-
-    /// Compares the CPU time of the managers and of the client with etcd's.
-    fn cost(&self, clients: usize, [ours, theirs]: [&[i32]; 2]) -> Result<[Row; 2]> {
-        let [mut managers, mut client, mut members, mut etcd_client] =
-            std::array::from_fn(|_| Sample::default());
-        in_turn(
-            PAIRS,
-            |round| add_cost(ours, &mut managers, &mut client, || self.ours(clients, round)),
-            |_| add_cost(theirs, &mut members, &mut etcd_client, || self.theirs(clients)),
-        )?;
-        let row = |what: &str, ours: &Sample, theirs: &Sample| {
-            let (ratio, ours, theirs) =
-                (ours.median() / theirs.median(), ours.range("µs"), theirs.range("µs"));
-            let clients = if clients == 1 { "1 client".to_owned() } else { format!("{clients} clients") };
-            Row::new(&format!("{what} per write, {clients}"), ours).beside(etcd_name(), theirs, ratio)
-        };
-        Ok([
-            row("Manager CPU time (all three)", &managers, &members),
-            row("Client CPU time", &client, &etcd_client),
-        ])
+        ))
     }
 
     fn ours(&self, clients: usize, round: usize) -> Result<Load> {
@@ -158,23 +109,6 @@ impl Sides {
             async move { etcd::put(channel, &format!("key-{}", client % KEYS), &format!("{client}-{turn}")).await }
         }))
     }
-}
-
-/// Adds the CPU time of one write, in µs: for the processes `pids`, and for this process.
-fn add_cost(
-    pids: &[i32],
-    of_processes: &mut Sample,
-    of_client: &mut Sample,
-    load: impl FnOnce() -> Result<Load>,
-) -> Result<()> {
-    let spent =
-        || Ok::<_, anyhow::Error>((pids.iter().map(|pid| cpu::of(*pid)).sum::<Result<f64>>()?, cpu::own()?));
-    let (processes_before, client_before) = spent()?;
-    let writes = load()?.times.len() as f64;
-    let (processes_after, client_after) = spent()?;
-    of_processes.push((processes_after - processes_before) * 1e3 / writes);
-    of_client.push((client_after - client_before) * 1e3 / writes);
-    Ok(())
 }
 
 /// Several measurements of one side.

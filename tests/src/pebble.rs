@@ -2,10 +2,12 @@
 
 use crate::eventually;
 use crate::host::{Host, OUTSIDE};
+use crate::http::Site;
 use crate::world::World;
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 use std::fs;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -62,6 +64,12 @@ impl<'w> Pebble<'w> {
         let flags =
             format!("--acme-directory https://{OUTSIDE}:{ACME_PORT}/dir --acme-root {}", root.display());
         manager.ctl(&format!("update {flags} --acme-email ops@example.test"))?.ok().map(drop)
+    }
+
+    /// A site at this host, for a client outside of the cluster that trusts this CA.
+    pub fn site(&self, name: &str, host: &Host) -> Result<Site> {
+        let address = SocketAddr::new(host.ip.parse()?, 443);
+        Ok(Site { net: self.world.wire.net(), address, name: name.to_owned(), root: self.root() })
     }
 
     /// The root of the certificates that pebble issues.

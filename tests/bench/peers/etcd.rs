@@ -50,11 +50,6 @@ impl<'w> Etcd<'w> {
         Ok(etcd)
     }
 
-    /// The process ids of the members.
-    pub fn pids(&self) -> Vec<i32> {
-        self.members.iter().filter_map(|m| m.daemon.lock().as_ref().map(|(_, pid)| *pid)).collect()
-    }
-
     /// Waits until all members agree on a leader, and returns it.
     pub fn leader(&self) -> Result<&Member<'w>> {
         let (at, _) = within(START_LIMIT, "etcd agrees on a leader", || {

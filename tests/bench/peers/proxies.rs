@@ -16,8 +16,6 @@ pub const BODY_BYTES: usize = 4096;
 pub struct Peer {
     pub name: &'static str,
     pub port: u16,
-    /// The goal for swarmd's CPU time per request, divided by this peer's.
-    pub max_cpu_ratio: Option<f64>,
     version_command: &'static str,
     command: &'static str,
     config_file: &'static str,
@@ -28,7 +26,6 @@ pub const PEERS: [Peer; 3] = [
     Peer {
         name: "Traefik",
         port: 8441,
-        max_cpu_ratio: Some(0.5),
         version_command: "traefik version",
         command: "traefik --global.checknewversion=false --global.sendanonymoususage=false \
                   --entrypoints.site.address=127.0.0.1:@PORT@ --providers.file.filename=@CONFIG@",
@@ -38,7 +35,6 @@ pub const PEERS: [Peer; 3] = [
     Peer {
         name: "Caddy",
         port: 8442,
-        max_cpu_ratio: None,
         version_command: "caddy version",
         command: "caddy run --adapter caddyfile --config @CONFIG@",
         config_file: "Caddyfile",
@@ -47,7 +43,6 @@ pub const PEERS: [Peer; 3] = [
     Peer {
         name: "nginx",
         port: 8443,
-        max_cpu_ratio: Some(1.1),
         version_command: "nginx -v",
         command: "nginx -e stderr -c @CONFIG@",
         config_file: "nginx.conf",

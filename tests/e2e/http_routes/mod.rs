@@ -13,7 +13,6 @@ mod updates;
 use crate::events::METRICS;
 use crate::services::wait_for_engines;
 use anyhow::{Context, Result, bail, ensure};
-use std::net::SocketAddr;
 use std::time::Duration;
 use swarm_tests::docker::{Engine, IMAGE, add_http_echo};
 use swarm_tests::http::Site;
@@ -79,8 +78,7 @@ impl<'w> Cluster<'w> {
 
     /// [`SHOP`] at this host, from outside of the cluster.
     fn site(&self, host: &Host) -> Result<Site> {
-        let address = SocketAddr::new(host.ip.parse()?, 443);
-        Ok(Site { net: self.world.wire.net(), address, name: SHOP.to_owned(), root: self.ca.root() })
+        self.ca.site(SHOP, host)
     }
 
     fn sites(&self) -> Result<Vec<Site>> {

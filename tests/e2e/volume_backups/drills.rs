@@ -4,7 +4,6 @@ use super::{RARELY, await_status, backed_up, files_stack, read_volume, wipe};
 use crate::code;
 use crate::services::wait_for_engines;
 use anyhow::{Context, Result, ensure};
-use std::net::SocketAddr;
 use std::time::Duration;
 use swarm_health::commands;
 use swarm_tests::backups::{
@@ -12,7 +11,6 @@ use swarm_tests::backups::{
 };
 use swarm_tests::docker::{Engine, IMAGE};
 use swarm_tests::fix::{Fix, ensure_healthy};
-use swarm_tests::http::Site;
 use swarm_tests::pebble::Pebble;
 use swarm_tests::project::Project;
 use swarm_tests::{Host, Setup, World, eventually, scenario};
@@ -144,8 +142,7 @@ mod slow {
 
             new.start()?;
             eprintln!("{}", Project::new(new, w.dir(), "empty")?.ctl(&repository.restore())?.ok()?);
-            let address = SocketAddr::new(new.ip.parse()?, 443);
-            let site = Site { net: w.wire.net(), address, name: SHOP.into(), root: ca.root() };
+            let site = ca.site(SHOP, new)?;
             ensure!(site.connect()?.get("/", "")?.body == "two" && ca.issued() == 1);
             ensure_restored_and_migrated(new)?;
 
