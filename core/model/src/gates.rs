@@ -35,6 +35,10 @@ pub struct Gates {
     /// After a restore, its hook and its first task wait until these services are up. Since `BACKUPS_LEVEL`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub prerequisites: BTreeSet<DnsName>,
+    /// The stable container whose tasks a restore has stopped, until the service runs again. A deploy in that time still has it to keep
+    /// beside its canaries, and to roll back to. Since `BACKUPS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub interrupted: Option<Revision>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

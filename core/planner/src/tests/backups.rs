@@ -183,6 +183,43 @@ fn hook_runs_again_before_a_task_sees_restored_data() {
     assert_eq!(comeback(&cluster.state, &cluster.service(1), cluster.now_ms), Comeback::Up);
 }
 
+/// Three replicas of `v1` are stopped, and their hook has not begun again. `v2` arrives with a canary.
+fn deployed_during_restore() -> Cluster {
+    let staged =
+        |image| StoredSpec { mode: ServiceMode::Replicated { replicas: 3 }, canaries: 1, ..hooked(image) };
+    let mut cluster = Cluster::serving(staged("v1"));
+    let first = cluster.live(1).into_iter().find(|task| task.slot == 1).unwrap();
+    let wish = RestoreWish { node: Some(first.node), ..wish() };
+    let record = plan_restore(&cluster.state, &[cluster.backup(1, &[("data", 1)])], wish).unwrap();
+    cluster.accept(BackupChange::BeginRestore(record.clone()));
+    for step in [RestoreStep::StopTasks, RestoreStep::Install { kept: BTreeMap::new() }, RestoreStep::Finish]
+    {
+        cluster.run_for(MINUTE_MS);
+        assert_eq!(cluster.advance_restore(&record, step), Reply::Done);
+    }
+    let mut next = staged("v2");
+    next.update.on_failure = FailureAction::Rollback;
+    cluster.deploy(next);
+    assert_eq!(cluster.images(), "");
+    cluster
+}
+
+#[test]
+fn deploy_during_a_restore_stops_at_its_canary() {
+    let mut cluster = deployed_during_restore();
+    assert_eq!(cluster.pass_hook(), 1);
+    assert_eq!(cluster.images(), "v1 v1 v2");
+    assert_eq!(cluster.service(1).gates.interrupted, None);
+}
+
+#[test]
+fn failed_deploy_during_a_restore_rolls_back_and_migrates() {
+    let mut cluster = deployed_during_restore();
+    cluster.end_step(1);
+    assert_eq!(cluster.pass_hook(), 1);
+    assert_eq!(cluster.images(), "v1 v1 v1");
+}
+
 #[test]
 fn older_hook_runs_only_on_data_from_before_the_newer_one() {
     let mut cluster = Cluster::serving(hooked("v1"));

@@ -95,7 +95,7 @@ impl Cluster {
         step
     }
 
-    fn end_step(&mut self, exit_code: i32) {
+    pub(super) fn end_step(&mut self, exit_code: i32) {
         let state = if exit_code == 0 { TaskState::Complete } else { TaskState::Failed };
         let message =
             if exit_code == 0 { String::new() } else { format!("task: non-zero exit ({exit_code})") };

@@ -6,8 +6,8 @@ use crate::{Refusal, ReleasePart, Reply, State};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use swarm_model::{
-    HookState, NodeState, RELEASE_RUNS_LEVEL, Revision, Service, ServiceMode, SlotId, SlotResult, StoredSpec,
-    Task,
+    Gates, HookState, NodeState, RELEASE_RUNS_LEVEL, Revision, Service, ServiceMode, SlotId, SlotResult,
+    StoredSpec, Task,
 };
 
 const AWAITS_PROMOTION: &str = "waiting for promotion of the canaries";
@@ -27,9 +27,18 @@ pub fn follow_spec(state: &State, before: &Service, service: &mut Service, inten
     let container = service.container();
     let is_new = intent != Intent::Rollback && !is_in_use(state, before, container);
     let is_retry = intent != Intent::Change && service.hook_failure().is_some();
-    let has_stable_task = || state.tasks_of(&before.id).any(|task| is_stable_server(before, task));
+    // A container whose hook has failed on the restored data does not come back.
+    service
+        .gates
+        .interrupted
+        .take_if(|stopped| is_new && *stopped == before.container() && before.hook_failure().is_some());
+    let comes_back = service.gates.interrupted.is_some();
+    let has_stable_task =
+        || comes_back || state.tasks_of(&before.id).any(|task| is_stable_server(before, task));
     let Service { spec, gates, .. } = service;
-    if spec.hook_steps == 0 || intent == Intent::Rollback {
+    if spec.hook_steps == 0 {
+        pass_hook(gates, container);
+    } else if intent == Intent::Rollback {
         gates.awaiting_hook.remove(&container);
     } else if is_new {
         gates.awaiting_hook.insert(container);
@@ -47,6 +56,11 @@ pub fn follow_spec(state: &State, before: &Service, service: &mut Service, inten
     }
 }
 
+/// The steps of a later container also migrate the data for the one that a restore has stopped.
+pub fn pass_hook(gates: &mut Gates, container: Revision) {
+    gates.awaiting_hook.retain(|waiting| *waiting != container && Some(*waiting) != gates.interrupted);
+}
+
 /// Holds the start of a container, or lets it start. Call this after [`follow_spec`].
 pub fn follow_hold(state: &State, before: &Service, service: &mut Service, part: ReleasePart) {
     let container = service.container();
@@ -57,7 +71,7 @@ pub fn follow_hold(state: &State, before: &Service, service: &mut Service, part:
     if service.gates.is_start_held {
         service.gates.awaiting_hook.insert(container);
     } else if skips_hook || (before.gates.is_start_held && service.has_run_steps()) {
-        service.gates.awaiting_hook.remove(&container);
+        pass_hook(&mut service.gates, container);
     }
 }
 
@@ -167,11 +181,12 @@ fn obstacle_to_promotion(service: &Service, version: Revision) -> Option<&'stati
     }
 }
 
-/// A rollback runs no hook and has no canaries, so it cannot lead to a container that still needs them.
+/// A rollback runs no hook and has no canaries, so it cannot lead to a container that still needs them. The exception is a hook
+/// that only a restore has made due again.
 pub fn check_rollback(service: &Service, target: Revision) -> Result<(), Refusal> {
     let (gates, container) = (&service.gates, service.container_of(target));
     let reason = match gates.awaiting_hook.contains(&container) {
-        _ if gates.has_passed(container) => return Ok(()),
+        _ if gates.has_passed(container) || gates.interrupted == Some(container) => return Ok(()),
         true => "its pre_start steps have not succeeded",
         false => "its canaries were not promoted",
     };

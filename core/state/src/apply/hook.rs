@@ -32,7 +32,7 @@ pub fn advance(step: &mut Step<'_>, advance: &AdvanceHook) -> Result<Reply, Refu
         }
         HookChange::Succeed => {
             if !service.gates.is_start_held {
-                service.gates.awaiting_hook.remove(&before.container());
+                gates::pass_hook(&mut service.gates, before.container());
             }
             before.current_hook().map(|hook| HookRun { state: HookState::Succeeded, ..hook.clone() })
         }

@@ -10,10 +10,15 @@ pub fn repeat(step: &mut Step<'_>, restore: &VolumeRestore) {
     let mut stopped = Vec::new();
     for migration in migrations.repeated {
         let mut service = with_prerequisites(step, migration, &users);
+        note_interruption(&mut service);
         set_hook_due(&mut service, migration.spec.hook_steps > 0);
         stopped.push(service);
     }
-    stopped.extend(migrations.dependents.iter().map(|service| with_prerequisites(step, service, &[])));
+    for dependent in &migrations.dependents {
+        let mut service = with_prerequisites(step, dependent, &[]);
+        note_interruption(&mut service);
+        stopped.push(service);
+    }
     let stacks: Vec<_> = migrations.skipped.iter().map(|(service, _)| &service.stack).collect();
     let of_stacks =
         step.state.services().filter(|service| restore.skips_migrations && stacks.contains(&&service.stack));
@@ -26,6 +31,12 @@ fn with_prerequisites(step: &Step<'_>, before: &Service, users: &[&Service]) -> 
     let mut service = before.clone();
     service.gates.prerequisites.extend(step.state.prerequisites(before, users));
     service
+}
+
+fn note_interruption(service: &mut Service) {
+    if service.is_good && !service.is_gated() && !service.spec.mode.is_job() {
+        service.gates.interrupted = Some(service.container());
+    }
 }
 
 /// Frees a service that the failed migration of an earlier restore keeps down. Only a restore closes the gates of a stable version.
@@ -74,14 +85,17 @@ pub fn await_dependencies(step: &mut Step<'_>) {
 
 /// Call this for a reported task. Once one has started, the service restarts whatever its dependencies do.
 pub fn end_wait(step: &mut Step<'_>, task: &Task) {
-    if let Some(service) =
-        step.state.service(&task.service).filter(|service| !service.gates.prerequisites.is_empty())
-        && task.wanted
+    let Some(service) = step.state.service(&task.service).filter(|_| task.wanted) else { return };
+    let container = service.container_of(task.version);
+    let has_started = !service.gates.prerequisites.is_empty()
         && task.status.has_had_container()
-        && service.container_of(task.version) == service.container()
-    {
+        && container == service.container();
+    let is_back =
+        service.gates.interrupted.is_some() && task.is_running() && service.gates.has_passed(container);
+    if has_started || is_back {
         let mut service = service.clone();
-        service.gates.prerequisites.clear();
+        service.gates.prerequisites.retain(|_| !has_started);
+        service.gates.interrupted.take_if(|_| is_back);
         step.state.put_service(service, &mut step.events);
     }
 }
