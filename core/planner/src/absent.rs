@@ -22,6 +22,11 @@ impl<'a> AbsentNodes<'a> {
         let in_grace = absent().filter(|node| is_in_grace(node, view.now_ms)).collect();
         // Only probes tell a host that has failed from one that lacks its daemon.
         let alive = absent().filter(|node| is_in_grace(node, view.now_ms) || is_watched(view.state, node));
+        // No probe has told yet whether these have crashed.
+        let is_in_doubt = |node: &&Node| {
+            node.status.state == NodeState::Unknown && !node.announced_stop && is_watched(view.state, node)
+        };
+        let alive = alive.chain(view.state.nodes().filter(is_in_doubt));
         let with_services =
             |node| closed_off_services(view, node).into_iter().map(move |service| (service, node));
         let closed_off = alive.flat_map(with_services).collect();
@@ -47,7 +52,9 @@ impl<'a> AbsentNodes<'a> {
 
     /// Fails if a node in its grace would keep sending connections to the task after it has stopped.
     pub fn check_callers(&self, view: &ServiceView<'_>, old: &Task) -> Result<(), Blocked> {
-        let mut knowing = self.in_grace.iter().filter(|node| old.created_ms <= node.status.since_ms);
+        let knows =
+            |node: &&&Node| node.status.state == NodeState::Ready || old.created_ms <= node.status.since_ms;
+        let mut knowing = self.in_grace.iter().filter(knows);
         match knowing
             .find(|node| old.is_running() && !view.is_lost(old) && view.state.may_call(&node.id, old))
         {
@@ -61,7 +68,8 @@ impl<'a> AbsentNodes<'a> {
 fn closed_off_services<'a>(view: &ServiceView<'a>, node: &Node) -> Vec<&'a Service> {
     let state = view.state;
     let is_serving = |task: &&Task| task.wanted && task.is_running();
-    let is_reachable = |task: &Task| !view.is_lost(task) && absent_node(view, task).is_none();
+    let is_reachable =
+        |task: &Task| task.node != node.id && !view.is_lost(task) && absent_node(view, task).is_none();
     let own = state.tasks_of(&view.service.id).filter(is_serving).find(|task| !view.is_lost(task));
     let Some(own) = own else { return Vec::new() };
     state

@@ -79,7 +79,7 @@ pub use drain::{DrainPhase, DrainSlot, drain_status};
 use drain_order::DrainOrder;
 pub use grace::HostWatch;
 pub use image_cleanup::ImageCleanup;
-pub use lost::{is_daemon_away, is_node_lost, is_task_lost};
+pub use lost::{is_daemon_away, is_node_lost, is_task_lost, vouches_for_itself};
 pub use move_result::{MoveResult, move_result};
 pub use node_removal::{must_stay_worker, removal_losses};
 pub use obstacle::{Prospect, UnsuitableNodes, WaitCause, Waiting, mismatch, unavailability};

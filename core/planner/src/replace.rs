@@ -78,7 +78,10 @@ impl<'v, 'a> Replacer<'v, 'a> {
                 self.release(target, new)?
             }
             Some((old, _)) if new.is_held => self.make_way(target, new, old)?,
-            None if new.is_held => self.release(target, new)?,
+            None if new.is_held => {
+                self.absent_nodes().check_likely_dependencies(self.view)?;
+                self.release(target, new)?
+            }
             Some((old, _)) if self.pace.has_run_for_monitor(new) => {
                 self.check_dispensable(old)?;
                 self.stop([old]);

@@ -134,6 +134,34 @@ fn update_starts_no_task_that_could_not_reach_its_database() {
 }
 
 #[test]
+fn held_task_does_not_start_from_the_first_sign_that_its_database_has_no_daemon() {
+    for has_crashed in [true, false] {
+        let mut cluster = Cluster::with_database(replicated(2));
+        let away = cluster.node_of(2);
+        cluster.update(1, |spec| spec.template = "new".into());
+        cluster.lead();
+        let held = cluster.live(1).into_iter().find(|task| task.is_held).unwrap();
+        cluster.report_status(held.id, |status| TaskStatus { is_prepared: true, ..status });
+        cluster.lead();
+        assert_eq!(cluster.live(1).len(), 2, "the slot's old task has been told to stop");
+        cluster.ask(match has_crashed {
+            true => Command::SetNodeStatus {
+                node: id(away),
+                state: NodeState::Unknown,
+                message: String::new(),
+                session: None,
+            },
+            false => Command::AnnounceStop(AnnounceStop { node: id(away), session: id(away) }),
+        });
+        cluster.run_for(5_000);
+        assert!(cluster.state.task(&held.id).unwrap().is_held);
+        cluster.connect(away);
+        cluster.settle();
+        assert!(cluster.service(1).is_good);
+    }
+}
+
+#[test]
 fn hook_does_not_begin_while_it_could_not_reach_the_database() {
     let one = r#"{"Replicated": {"Replicas": 1}}"#;
     let mut cluster = Cluster::with_database(read("v1", "", one, ""));
