@@ -8,6 +8,7 @@ use crate::rpc::api::backup::TakenBackup;
 use crate::rpc::failure::refusal;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Instant;
 use swarm_model::{Backup, BackupSubject, BackupSuccess, Repository};
 use swarm_os::now_ms;
@@ -18,6 +19,9 @@ use swarm_restic::Restic;
 use swarm_state::{BackupChange, State};
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
+
+/// A deploy makes a backup due, and also lets old images expire. If one goes before it is linked, the state is read again.
+const BUNDLE_ATTEMPTS: u32 = 3;
 
 struct Run<'a> {
     ctx: &'a ManagerContext,
@@ -123,6 +127,27 @@ impl<'a> Run<'a> {
     }
 
     async fn store_state(&self, turn: OwnedSemaphorePermit) -> Result<v1::StoredBackup, Status> {
+        let turn = Arc::new(turn);
+        let mut attempts_left = BUNDLE_ATTEMPTS;
+        let (bundle, completeness) = loop {
+            attempts_left -= 1;
+            let (parts, completeness) = self.bundle_parts(&turn)?;
+            match tokio::task::spawn_blocking(|| parts.write()).await.map_err(|_| broken())? {
+                Ok(bundle) => break (bundle, completeness),
+                Err(e) if e.kind() == io::ErrorKind::NotFound && attempts_left > 0 => {}
+                Err(e) => return Err(Status::failed_precondition(format!("cannot prepare its files: {e}"))),
+            }
+        };
+        let stored = self.restic.store(&self.draft, &bundle.0.directory, &Bundle::ENTRIES).await?;
+        completeness?;
+        Ok(v1::StoredBackup { id: stored.id, added_bytes: stored.added_bytes, ..(&self.draft).into() })
+    }
+
+    /// The inner result says whether this manager has all images of that state.
+    fn bundle_parts(
+        &self,
+        turn: &Arc<OwnedSemaphorePermit>,
+    ) -> Result<(BundleParts, Result<(), Status>), Status> {
         let ctx = self.ctx;
         let term = ctx.raft.status().term;
         let (taken, images, completeness) = ctx
@@ -133,14 +158,9 @@ impl<'a> Run<'a> {
             passphrase: Passphrase::given(self.restic.repository().password().to_owned()),
             images,
             images_dir: ctx.blobs.dir().to_owned(),
-            turn,
+            turn: Arc::clone(turn),
         };
-        let written = tokio::task::spawn_blocking(|| parts.write()).await.map_err(|_| broken())?;
-        let held =
-            written.map_err(|e| Status::failed_precondition(format!("cannot prepare its files: {e}")))?;
-        let stored = self.restic.store(&self.draft, &held.0.directory, &Bundle::ENTRIES).await?;
-        completeness?;
-        Ok(v1::StoredBackup { id: stored.id, added_bytes: stored.added_bytes, ..(&self.draft).into() })
+        Ok((parts, completeness))
     }
 
     async fn prune(&self) -> Result<v1::StoredBackup, Status> {
@@ -160,11 +180,11 @@ struct BundleParts {
     images: Vec<PathBuf>,
     images_dir: PathBuf,
     /// Blocking work outlives a canceled request.
-    turn: OwnedSemaphorePermit,
+    turn: Arc<OwnedSemaphorePermit>,
 }
 
 impl BundleParts {
-    fn write(self) -> io::Result<(Bundle, OwnedSemaphorePermit)> {
+    fn write(self) -> io::Result<(Bundle, Arc<OwnedSemaphorePermit>)> {
         let (_, sealer) = self.taken.seal(&self.passphrase).map_err(io::Error::other)?;
         let bundle = Bundle::empty(&self.images_dir)?;
         bundle.fill(sealer, &self.images)?;
