@@ -55,8 +55,8 @@ pub fn table(mesh: &Mesh, eligible: &BTreeMap<HostPort, Eligible<Hop>>) -> Optio
         format!("oifname \"{bridge}\" ct status dnat ip saddr {{ 127.0.0.0/8, {subnet} }} masquerade");
     let mut table = Table::new(HOST_TABLE)
         .hooked("closed", FIRST, [closed])
-        .hooked("arriving", ARRIVING, arriving)
-        .hooked("own", OWN, dispatch())
+        .hooked_twice("arriving", ARRIVING, arriving)
+        .hooked_twice("own", OWN, dispatch())
         .hooked("leaving", LEAVING, [masquerade]);
     for (port, rules) in chains {
         table = table.chain(chain_name(port), rules);

@@ -139,8 +139,11 @@ impl ReturnPath {
         let marks = router_map(routers.iter(), Ipv4Addr::to_bits)?;
         let mark = format!("ip daddr {address} ct state new ct mark set {marks}");
         let reply = format!("ct direction reply ct original ip daddr {address} meta mark set ct mark");
-        let table =
-            Table::new(RETURN_TABLE).hooked("zones", ZONES, path.zone_rule()).hooked("marks", MARKS, [mark]);
+        let table = Table::new(RETURN_TABLE).hooked("zones", ZONES, path.zone_rule()).hooked_twice(
+            "marks",
+            MARKS,
+            [mark],
+        );
         let table = table.hooked("arriving", ARRIVING, path.udp_rules(main_routes));
         Some(table.hooked("replies", REPLIES, [reply]))
     }

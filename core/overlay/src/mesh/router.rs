@@ -32,7 +32,7 @@ pub fn table(eligible: &BTreeMap<HostPort, Eligible<Hop>>, keeps_source: Option<
     let all = chains.iter().map(|(port, _)| (format!("{} . {}", port.protocol, port.port), name(port)));
     let dispatch = dispatch_rule(&format!("iifname \"{GATEWAY_IFNAME}\" meta l4proto . th dport"), all);
     let mut table = Table::new(INSIDE_TABLE)
-        .hooked("arriving", ARRIVING, dispatch)
+        .hooked_twice("arriving", ARRIVING, dispatch)
         .hooked("leaving", LEAVING, leaving)
         .hooked(
             "forward",

@@ -128,7 +128,7 @@ fn table(balanced: &[VirtualService], avoided: &AvoidedNodes) -> Table {
     // A stopping task must still reach itself at its own address, for example from a shutdown script.
     let to_itself = Rule::Typed(Vec::from([Condition::OutputInterface("lo")]), Action::Accept);
     let mut table = Table::new(INSIDE_TABLE)
-        .hooked("own", OWN, [to_itself, dispatch])
+        .hooked_twice("own", OWN, [to_itself, dispatch])
         .hooked("answers", ANSWERS, [false_resets()])
         .with_retired(retired);
     for (virtual_service, eligible) in chosen {

@@ -8,6 +8,7 @@ pub use crate::typed_rule::{Action, Condition, FlowState, Hook, Object, Rule, St
 use crate::fnv::Fnv;
 use crate::rules::{Expected, RulesDigest, comment, table_removal};
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt::Write;
@@ -66,6 +67,16 @@ impl Table {
         let rules = rules.into_iter().map(Into::into).collect();
         self.chains.push(Chain { name: name.into(), hook: Some(hook), rules });
         self
+    }
+
+    /// Like [`Self::hooked`], for rules that use a map, also through other chains. They must be safe to run twice.
+    ///
+    /// Replacing a table empties its old maps at once, so a packet that is passing the old rules at that moment matches none of them, and
+    /// its connection is refused. The rules therefore also run one priority earlier. A packet that misses them there gets the new ones next.
+    pub fn hooked_twice(self, name: &str, hook: Hook, rules: impl IntoIterator<Item: Into<Rule>>) -> Self {
+        let rules: Vec<Rule> = rules.into_iter().map(Into::into).collect();
+        let earlier = Hook { priority: hook.priority - 1, ..hook };
+        self.hooked(&format!("early-{name}"), earlier, rules.clone()).hooked(name, hook, rules)
     }
 
     /// Adds a chain that other chains lead to.

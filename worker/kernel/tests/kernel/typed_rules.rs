@@ -86,3 +86,37 @@ fn changed_or_emptied_table_is_replaced_whole() {
     assert!(ns.run(|| ensure_table(table.name, None)).unwrap().unwrap());
     assert_eq!(rules(&ns).trim(), "");
 }
+
+mod alone {
+    use super::*;
+    use std::net::UdpSocket;
+
+    const REPLACEMENTS: usize = 500;
+
+    #[test]
+    fn no_new_flow_misses_its_target_while_the_table_is_replaced() {
+        let ns = NetNs::unnamed().unwrap();
+        let tables = [virtual_addresses(&[2]), virtual_addresses(&[3])];
+        for command in ["ip link add out type veth", "ip link set out up", "ip addr add 10.0.0.1/8 dev out"] {
+            must(&ns, command);
+        }
+        // A dropped packet leaves no flow behind, so each datagram begins a new one.
+        let counters = "table ip seen { chain last { type filter hook postrouting priority 0; \
+                        ip daddr 10.1.0.1 counter drop; ip daddr 10.2.0.0/16 counter drop; }; }";
+        ns.run(|| load_rules(counters)).unwrap().unwrap();
+        ensure(&ns, &tables[1]);
+        let socket = ns.run(|| UdpSocket::bind("0.0.0.0:0")).unwrap().unwrap();
+        std::thread::scope(|scope| {
+            let loader = scope
+                .spawn(|| assert!(tables.iter().cycle().take(REPLACEMENTS).all(|table| ensure(&ns, table))));
+            while !loader.is_finished() {
+                socket.send_to(b"", "10.1.0.1:9").unwrap_err();
+            }
+        });
+        let seen = must(&ns, "nft list table ip seen");
+        assert!(
+            seen.contains("10.1.0.1 counter packets 0 ") && !seen.contains("/16 counter packets 0 "),
+            "{seen}"
+        );
+    }
+}
