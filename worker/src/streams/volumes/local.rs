@@ -57,7 +57,12 @@ impl LocalVolume<'_> {
             )));
         }
         let path = self.docker.engine_path(&found.mountpoint).map_err(engine_status)?;
-        self.blocking("open", move || VolumeDirectory::open(&path)).await
+        let opened = self.blocking("open", move || VolumeDirectory::open(&path)).await;
+        if opened.is_err() {
+            // The path leads through the engine's process. If that has just died, the volume is not gone, and the caller may try again.
+            self.find().await?;
+        }
+        opened
     }
 
     /// Includes those that have stopped.
