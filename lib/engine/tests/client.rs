@@ -29,6 +29,15 @@ async fn lists_arrive_in_chunks_or_as_null() {
     assert!(client.list_networks().await.unwrap().is_empty());
 }
 
+#[tokio::test]
+async fn volume_user_that_only_the_list_calls_running_has_exited() {
+    let list = r#"[{"Id":"a","State":"running"},{"Id":"b","State":"running"}]"#;
+    let bodies = [list, r#"{"State":{"Status":"exited"}}"#, r#"{"State":{"Status":"running"}}"#];
+    let engine = MockEngine::start(bodies.map(|body| whole("200 OK", body)).into());
+    let users = engine.client(DEADLINE).await.volume_users(&["data"]).await.unwrap();
+    assert_eq!(users.iter().map(|user| user.is_active()).collect::<Vec<_>>(), [false, true]);
+}
+
 async fn next_action(events: &mut Events) -> String {
     events.next().await.unwrap().unwrap().action
 }

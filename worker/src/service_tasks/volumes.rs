@@ -21,7 +21,7 @@ pub(crate) async fn find_volumes(
         if let Some(EngineVolume { driver, options, .. }) =
             docker.inspect_volume(&name).await.map_err(unavailable)?
         {
-            let mut users = docker.all_containers("volume", &[&name]).await.map_err(unavailable)?;
+            let mut users = docker.volume_users(&[&name]).await.map_err(unavailable)?;
             users.retain(|user| user.is_active() && is_foreign(user));
             let leftovers = users.iter().filter(|user| node_of_task(user).is_some());
             found.leftovers.extend(leftovers.map(|user| user.name().to_owned()));

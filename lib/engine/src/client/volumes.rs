@@ -1,7 +1,7 @@
 //! Creates and removes volumes, and finds their files.
 
 use super::{DockerClient, checked_id};
-use crate::api::EngineVolume;
+use crate::api::{ContainerSummary, EngineVolume};
 use crate::transport::{DockerError, Target, parse};
 use hyper::Method;
 use serde_json::json;
@@ -27,6 +27,18 @@ impl DockerClient {
             Ok(_) | Err(DockerError::Refused { status: 404, .. }) => Ok(()),
             Err(e) => Err(e),
         }
+    }
+
+    /// The containers that mount any of these volumes. The engine keeps listing a container as running if its disk was full when that
+    /// exited, which would block every later backup, move and restore. Inspecting it gives its true state.
+    pub async fn volume_users(&self, volumes: &[&str]) -> Result<Vec<ContainerSummary>, DockerError> {
+        let mut listed = self.all_containers("volume", volumes).await?;
+        for container in listed.iter_mut().filter(|container| container.state == "running") {
+            if self.inspect_container(&container.id).await.is_ok_and(|found| found.state.status == "exited") {
+                "exited".clone_into(&mut container.state);
+            }
+        }
+        Ok(listed)
     }
 
     /// Leads to a path in the engine's mount namespace. In the daemon's own, the engine's data is read-only or missing.

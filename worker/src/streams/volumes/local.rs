@@ -67,7 +67,7 @@ impl LocalVolume<'_> {
 
     /// Includes those that have stopped.
     pub(super) async fn containers(self) -> Result<Vec<ContainerSummary>, Status> {
-        self.docker.all_containers("volume", &[self.name]).await.map_err(engine_status)
+        self.docker.volume_users(&[self.name]).await.map_err(engine_status)
     }
 
     pub(super) fn is_of_task(self, container: &ContainerSummary) -> bool {

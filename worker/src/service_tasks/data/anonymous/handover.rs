@@ -82,7 +82,7 @@ impl Provision<'_> {
         if old.claim.task == self.claim.task {
             return Ok(());
         }
-        for user in self.slot.docker.all_containers("volume", &[&old.name]).await? {
+        for user in self.slot.docker.volume_users(&[&old.name]).await? {
             let is_of_task = self.slot.host.task_board.containers.task_of(&user.id).is_some();
             if is_of_task && user.is_active() {
                 let target = &self.claim.path.target;

@@ -100,7 +100,7 @@ async fn delete_unless_needed(slot: &LockedSlot<'_>, volume: &SlotVolume) -> Res
     if slot.host.task_board.slot_volumes.read().get(&name) != Some(volume) {
         return Ok(false);
     }
-    let users = slot.docker.all_containers("volume", &[&name]).await?;
+    let users = slot.docker.volume_users(&[&name]).await?;
     if volume.role != VolumeRole::Disposable
         && volume.has_data.is_none()
         && !users.iter().any(ContainerSummary::is_active)

@@ -131,7 +131,7 @@ impl Capture<'_> {
 
     async fn writers(&self) -> Result<Writers, Status> {
         let names = self.names();
-        let mut users = self.call.docker.all_containers("volume", &names).await.map_err(engine_status)?;
+        let mut users = self.call.docker.volume_users(&names).await.map_err(engine_status)?;
         users.retain(|user| {
             user.mounts.iter().any(|mount| mount.is_writable && names.contains(&mount.name.as_str()))
         });
