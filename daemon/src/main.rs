@@ -34,7 +34,7 @@ mod metrics;
 use clap::Parser;
 use daemon::Daemon;
 use local_api::socket;
-use process::{core_dumps, directory_locks, helper, log, manual, privileges, proxy, standby, systemd};
+use process::{core_dumps, directory_locks, heap, helper, log, manual, privileges, proxy, standby, systemd};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,6 +95,7 @@ fn main() -> ExitCode {
 }
 
 fn start(config: args::Config, filter: log::LogFilter) -> anyhow::Result<()> {
+    swarm_netns::limit_heap_arenas();
     core_dumps::disable()?;
     privileges::check()?;
     log::start(config.log_format, filter)?;
@@ -128,6 +129,7 @@ async fn run(config: args::Config) -> anyhow::Result<()> {
     let read_only_api = tokio::spawn(read_only_api);
     let metrics_server = metrics_addr.map(|addr| tokio::spawn(metrics::serve(addr, daemon.clone())));
     let watchdog = tokio::spawn(systemd::feed_watchdog());
+    let trimmer = tokio::spawn(heap::keep_trimmed());
     systemd::ready();
     tracing::info!(version = env!("CARGO_PKG_VERSION"), socket = %socket_path.display(), "ready");
 
@@ -137,6 +139,7 @@ async fn run(config: args::Config) -> anyhow::Result<()> {
     };
     systemd::stopping();
     watchdog.abort();
+    trimmer.abort();
     read_only_api.abort();
     metrics_server.iter().for_each(JoinHandle::abort);
     if !calls.finish(local_api::STOP_DEADLINE).await {

@@ -2,6 +2,7 @@
 
 pub mod core_dumps;
 pub mod directory_locks;
+pub mod heap;
 pub mod helper;
 pub mod log;
 pub mod manual;
