@@ -118,7 +118,7 @@ async fn await_silent_managers(ctx: &ManagerContext, began: Option<Instant>) -> 
 
 fn has_unrecorded_silence(ctx: &ManagerContext) -> bool {
     let status = ctx.raft.status();
-    let silent = status.voters.iter().filter(|(id, _)| !status.heard.contains(id));
+    let silent = status.voters.iter().filter(|(id, _)| !status.just_heard.contains(id));
     let mut nodes = silent.filter_map(|(_, member)| member.node.parse().ok());
     nodes.any(|node| ctx.replica.read(|state| vouches_for_itself(state, &node)))
 }
