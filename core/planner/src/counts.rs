@@ -12,6 +12,15 @@ pub fn count_running(state: &State, service: &Service, now_ms: u64) -> usize {
     running.filter(|task| !is_task_lost(state, task, now_ms)).count()
 }
 
+/// True if the service has worked before and should be serving, but none of its tasks does.
+pub fn is_down(state: &State, service: &Service, now_ms: u64) -> bool {
+    (service.is_good || service.previous.is_some())
+        && !service.spec.mode.is_job()
+        && count_running(state, service, now_ms) == 0
+        && count_wanted(state, service, now_ms) > finished_slots(state, service, SlotResult::Completed).len()
+        && !state.tasks_of(&service.id).any(|task| task.wanted && task.status.is_periodic())
+}
+
 /// How many tasks the service should have.
 pub fn count_wanted(state: &State, service: &Service, now_ms: u64) -> usize {
     let Some(service) = service.in_effect() else { return 0 };

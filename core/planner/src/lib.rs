@@ -74,7 +74,7 @@ pub use certificates::{
     record_failure, record_issue, renewal_time, retry_for_deploy,
 };
 pub use commands::Plan;
-pub use counts::{count_running, count_wanted, finished_slots};
+pub use counts::{count_running, count_wanted, finished_slots, is_down};
 pub use drain::{DrainPhase, DrainSlot, drain_status};
 use drain_order::DrainOrder;
 pub use grace::HostWatch;

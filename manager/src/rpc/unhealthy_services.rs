@@ -4,13 +4,15 @@ use super::anonymous_volumes::hidden_volume;
 use super::unhealthy_jobs::{job_problems, last_result};
 use crate::rpc::backup_status::volume_trouble;
 use std::time::Duration;
-use swarm_health::{RestartedTask, ServiceFacts, ServiceTrouble, waiting_canaries_note};
+use swarm_health::{
+    ClusterFinding, RestartedTask, ServiceFacts, ServiceTrouble, service_down, waiting_canaries_note,
+};
 use swarm_model::{
     FailureReason, Service, ServiceMode, ServiceUpdate, SlotResult, Task, TaskState, TaskStatus, is_step_job,
 };
 use swarm_planner::backups::missing_prerequisite;
 use swarm_planner::{
-    Prospect, WaitCause, count_running, count_wanted, finished_slots, is_task_lost, waiting,
+    Prospect, WaitCause, count_running, count_wanted, finished_slots, is_down, is_task_lost, waiting,
 };
 use swarm_services::RESET_FAILURES_AFTER;
 use swarm_state::State;
@@ -43,6 +45,21 @@ pub fn unhealthy_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
         }));
     }
     facts
+}
+
+/// The services that are down without a finding of their own. Only `doctor` reports them, because every restart would raise an alert.
+pub fn unexplained_outages(state: &State, known: &[ClusterFinding], now_ms: u64) -> Vec<ClusterFinding> {
+    let is_explained =
+        |service: &Service| known.iter().any(|one| one.finding.object == service.spec.name.as_str());
+    let describe = |service: &Service| {
+        let waits = waiting(state, service, now_ms);
+        service_down(service.spec.name.as_str(), waits.first().map(|wait| wait.reason.as_str())).into()
+    };
+    let services = state.services().filter(|_| !state.is_scheduling_paused());
+    services
+        .filter(|service| is_down(state, service, now_ms) && !is_explained(service))
+        .map(describe)
+        .collect()
 }
 
 pub fn canary_notes(state: &State, now_ms: u64) -> Vec<String> {

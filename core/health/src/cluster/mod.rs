@@ -22,7 +22,7 @@ use findings::{legacy_finding, no_leader, shared_name, without_session};
 pub use jobs::{JOB_FAILED, JobProblem};
 pub use releases::ReleaseFacts;
 pub use services::{
-    SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble,
+    SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble, service_down,
     waiting_canaries_note,
 };
 use services::{scheduling_paused, unhealthy_service};

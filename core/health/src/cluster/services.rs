@@ -205,6 +205,17 @@ fn hidden_volume(name: &str, target: &str, volume: &str) -> Finding {
     }
 }
 
+/// For a service that is down although nothing has failed, as during a volume move. `reason` is what the scheduler waits for.
+pub fn service_down(name: &str, reason: Option<&str>) -> Finding {
+    Finding {
+        object: name.to_string(),
+        what: format!("Service \"{name}\" is down: {}.", reason.unwrap_or("its tasks are not ready yet")),
+        breaks: "The service has no running tasks.".to_string(),
+        fix: format!("This usually ends by itself. If it does not, check `{}`", show_service_logs(name)),
+        ..Finding::new("service-down", Severity::Broken)
+    }
+}
+
 /// Waiting canaries get a note, because a finding would make `doctor` fail.
 pub fn waiting_canaries_note(name: &str, waited_ms: u64) -> String {
     format!(

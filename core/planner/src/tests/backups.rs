@@ -83,6 +83,7 @@ impl Cluster {
             assert_eq!(self.advance_restore(record, step), Reply::Done);
             self.run_for(MINUTE_MS);
             assert_eq!(self.started(), 0);
+            assert!(crate::is_down(&self.state, &self.service(1), self.now_ms));
         }
         assert_eq!(self.advance_restore(record, RestoreStep::Finish), Reply::Done);
         self.run_for(MINUTE_MS);

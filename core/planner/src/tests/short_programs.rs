@@ -117,3 +117,15 @@ fn retried_update_fails_again_if_its_task_still_exits() {
         assert_eq!(cluster.service(1).update.unwrap().phase, UpdatePhase::Paused, "attempt {number}");
     }
 }
+
+#[test]
+fn program_that_is_meant_to_exit_is_not_down() {
+    for policy in [PERIODIC, ONE_SHOT] {
+        let spec = version("v1", policy, UpdateOrder::StopFirst);
+        let mut cluster = Cluster::new();
+        cluster.create(1, spec.clone());
+        cluster.settle_with_exits(&spec);
+        let service = cluster.service(1);
+        assert!(service.is_good && !crate::is_down(&cluster.state, &service, cluster.now_ms), "{policy}");
+    }
+}

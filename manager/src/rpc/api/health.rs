@@ -9,7 +9,7 @@ use crate::rpc::image_copies::check_images;
 use crate::rpc::node_requests::{AskFailed, ask};
 use crate::rpc::sites::{facts_for_doctor, unchecked_names_note};
 use crate::rpc::unhealthy_releases::release_notes;
-use crate::rpc::unhealthy_services::{canary_notes, details_of_failure};
+use crate::rpc::unhealthy_services::{canary_notes, details_of_failure, unexplained_outages};
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -86,6 +86,7 @@ pub async fn examine(
         notes.extend(unchecked_names_note(&sites));
         findings.extend(sites.findings(&findings));
     }
+    findings.extend(ctx.replica.read(|state| unexplained_outages(state, &findings, now_ms())));
     findings.sort_by_key(|merged| merged.finding.severity);
     for (why, mut nodes) in not_possible {
         nodes.retain(|node| is_wanted(&node.id) && !dead.contains(&node.id));
