@@ -39,7 +39,7 @@ FUZZ_TARGETS := token csr dns_query assignment_chain log_record snapshot state_f
 # They build without tonic and openraft, whose users take minutes to compile.
 CORE := swarm-model swarm-release swarm-state swarm-overlay swarm-gossip swarm-health swarm-codec swarm-spec swarm-services swarm-planner swarm-deployer swarm-hosts swarm-stack swarm-http
 
-.PHONY: help proto bpf build install package demo quick lint check advisories test test-one test-full test-engines test-vm test-arm64 build-macos bench bench-vm chaos crash fuzz sim planted fmt lint-scripts packages full-packages bench-packages clean
+.PHONY: help proto bpf build install package demo quick lint check advisories test test-one test-full test-engines test-vm test-arm64 build-macos bench bench-vm chaos soak crash fuzz sim planted fmt lint-scripts packages full-packages bench-packages clean
 
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -154,16 +154,18 @@ sim: ## simulate services (10,000 seeds) and clusters (1,000) with random faults
 
 chaos: packages ## run a real cluster under random faults: make chaos SEED=1 SECONDS=300 ROUNDS=100 (root)
 	cargo build --locked -p swarmd -p swarmctl
-	CHAOS_SEED=$(SEED) CHAOS_SECONDS=$(or $(SECONDS),300) CUT_OFF_ROUNDS=$(or $(ROUNDS),100) cargo test --locked -p swarm-tests --test chaos -- --nocapture
+	CHAOS_SEED=$(SEED) CHAOS_SECONDS=$(or $(SECONDS),300) CUT_OFF_ROUNDS=$(or $(ROUNDS),100) cargo test --locked -p swarm-tests --test chaos -- --nocapture --skip soak::
+
+soak: packages ## let a random operator run a site under faults: make soak SEED=1 MINUTES=45 ONLY="Restore Reboot" (root)
+	$(BUILD_TESTS)
+	SOAK_SEED=$(or $(SEED),$$RANDOM) SOAK_MINUTES=$(MINUTES) SOAK_ONLY="$(ONLY)" \
+	  scripts/clippy.sh $(WITH_DOCKER) cargo test --locked --workspace --test chaos soak::site -- --nocapture
 
 planted: packages ## add known bugs, which the tests must find: make planted BUGS="stale-read disorder" (root)
-	scripts/planted.sh $(BUGS)
+	$(WITH_DOCKER) scripts/planted.sh $(BUGS)
 
 bench: full-packages bench-packages ## compare with Docker, etcd and other proxies, and update BENCHMARKS.md; ONLY="tcp idle" selects groups (root)
 	cargo build --release --locked $(PROGRAMS) -p swarm-tests --bins
-ifneq ($(filter tables,$(or $(ONLY),tables)),)
-	cargo build --release --locked -p swarm-kernel --example kernel_tables
-endif
 	scripts/with-docker.sh testing classic $(or $(CARGO_TARGET_DIR),target)/release/bench $(ONLY)
 
 packages:

@@ -19,6 +19,9 @@ run_test_for() {
     stale-read) finds chaos cluster_under_faults 'not linearizable' CHAOS_SEED=1 CHAOS_SECONDS=60 ;;
     fresh-retry) finds chaos cluster_under_faults 'not linearizable' CHAOS_SEED=1 CHAOS_SECONDS=60 ;;
     exclusive-fdb) finds chaos cluster_under_faults '\(I11\)' CHAOS_SEED=1 CHAOS_SECONDS=20 ;;
+    stale-backup) finds chaos soak::site 'acknowledged rows are missing' SOAK_MINUTES=3 SOAK_ONLY='Restore None' ;;
+    false-success) finds chaos soak::site 'the exit code disagrees' SOAK_MINUTES=1 SOAK_ONLY='Crash None' ;;
+    kept-containers) finds chaos soak::site 'keep growing: .*containers' SOAK_MINUTES=4 SOAK_ONLY='Code None' ;;
     address-reuse) finds sim every_seed 'given out again' SIM_SEEDS=200 ;;
     silent-removal) finds sim every_seed 'endpoints according to events|holds another assignment' SIM_SEEDS=200 ;;
     erased-too-early) finds sim every_seed 'Raft counts on it' SIM_SEEDS=200 ;;

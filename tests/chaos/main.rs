@@ -4,6 +4,8 @@
 //!
 //! `CHAOS_SEED=s CHAOS_SECONDS=n cargo test -p swarm-tests --test chaos -- --nocapture` runs one seed with faults for
 //! n seconds. Without these variables, a short run with a fixed seed. Needs root.
+//!
+//! The module `soak` does the same for a whole application and its operator.
 #![cfg(test)]
 
 mod caller;
@@ -16,7 +18,7 @@ mod plan;
 mod recorder;
 mod roles;
 mod run;
-mod stack;
+mod soak;
 mod work;
 
 use std::str::FromStr;

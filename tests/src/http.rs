@@ -100,7 +100,12 @@ pub struct Connection {
 impl Connection {
     /// Sends a request with a body, which the proxy must not repeat either.
     pub fn post(&mut self) -> Result<Response> {
-        let request = format!("POST / HTTP/1.1\r\nHost: {}\r\nContent-Length: 5\r\n\r\nhello", self.name);
+        self.post_to("/")
+    }
+
+    pub fn post_to(&mut self, path: &str) -> Result<Response> {
+        let request =
+            format!("POST {path} HTTP/1.1\r\nHost: {}\r\nContent-Length: 5\r\n\r\nhello", self.name);
         self.exchange(&request)
     }
 

@@ -51,10 +51,13 @@ impl<'h> Project<'h> {
     pub fn connect(self, manager: &Host, user: &str) -> Result<Self> {
         let identity = self.home.join(format!("identity-{}", manager.name));
         manager.ctl(&format!("user create {user} -o {}", identity.display()))?.ok()?;
-        Ok(Self {
-            connection: format!("-H tcp://{}:2377 --identity {}", manager.ip, identity.display()),
-            ..self
-        })
+        Ok(self.with_identity(std::slice::from_ref(manager), &identity))
+    }
+
+    /// `swarmctl` then connects to any of these managers.
+    pub fn with_identity(self, managers: &[Host], identity: &Path) -> Self {
+        let urls: Vec<String> = managers.iter().map(|manager| format!("tcp://{}:2377", manager.ip)).collect();
+        Self { connection: format!("-H {} --identity {}", urls.join(","), identity.display()), ..self }
     }
 
     /// Sets `DOCKER_HOST`.
@@ -118,7 +121,11 @@ impl<'h> Project<'h> {
     }
 
     pub fn kill_command(&self) -> Result<()> {
-        self.host.sh(&format!("kill -9 {}", self.command_pid()?))?.ok().map(drop)
+        self.signal_command("KILL")
+    }
+
+    pub fn signal_command(&self, signal: &str) -> Result<()> {
+        self.host.sh(&format!("kill -s {signal} {}", self.command_pid()?))?.ok().map(drop)
     }
 
     /// The names in the commands' `TMPDIR`.
