@@ -239,8 +239,8 @@ fn host_port_for_one_address_takes_precedence() {
     );
     assert_eq!(
         rules(&text, "vmap").len(),
-        2,
-        "one rule for connections from outside, one for those from this host"
+        4,
+        "two rules for connections from outside, two for those from this host"
     );
     assert_eq!(rules(&text, "127.0.0.0/8 drop").len(), 1);
 }
@@ -260,6 +260,7 @@ fn virtual_address_is_spread_over_its_live_endpoints() {
     assert_eq!(
         rules(&text, "to"),
         [
+            "meta mark != 0x73777072 ip daddr vmap { 10.0.1.200 : goto to10.0.1.200 }",
             "meta mark != 0x73777072 ip daddr vmap { 10.0.1.200 : goto to10.0.1.200 }",
             "dnat to numgen random mod 2 map { 0 : 10.0.1.6, 1 : 10.0.1.7 }"
         ]
