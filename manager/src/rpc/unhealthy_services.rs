@@ -49,14 +49,17 @@ pub fn unhealthy_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
 
 /// The services that are down without a finding of their own. Only `doctor` reports them, because every restart would raise an alert.
 pub fn unexplained_outages(state: &State, known: &[ClusterFinding], now_ms: u64) -> Vec<ClusterFinding> {
+    if state.is_scheduling_paused() {
+        return Vec::new();
+    }
     let is_explained =
         |service: &Service| known.iter().any(|one| one.finding.object == service.spec.name.as_str());
     let describe = |service: &Service| {
         let waits = waiting(state, service, now_ms);
         service_down(service.spec.name.as_str(), waits.first().map(|wait| wait.reason.as_str())).into()
     };
-    let services = state.services().filter(|_| !state.is_scheduling_paused());
-    services
+    state
+        .services()
         .filter(|service| is_down(state, service, now_ms) && !is_explained(service))
         .map(describe)
         .collect()

@@ -56,7 +56,7 @@ impl Strike {
     }
 }
 
-/// What has happened in one round.
+/// The events of one round that can excuse a failed request.
 pub struct Circumstances {
     pub strike: Option<Strike>,
     pub has_stopped_database: bool,

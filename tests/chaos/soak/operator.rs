@@ -41,7 +41,7 @@ pub struct Command {
     pub output: Output,
 }
 
-/// What the operator knows at the beginning of a round.
+/// The state of the cluster at the beginning of a round.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Situation {
     pub running: Source,

@@ -86,7 +86,7 @@ impl Source {
         self.edits[edit as usize]
     }
 
-    /// What the application responds.
+    /// The application responds with this text.
     pub fn edition(&self) -> String {
         [Edit::Code, Edit::Secret, Edit::Setting].map(|edit| self.count(edit).to_string()).join(".")
     }

@@ -134,7 +134,7 @@ fn update_starts_no_task_that_could_not_reach_its_database() {
 }
 
 #[test]
-fn held_task_does_not_start_from_the_first_sign_that_its_database_has_no_daemon() {
+fn held_task_waits_as_soon_as_its_database_loses_its_daemon() {
     for has_crashed in [true, false] {
         let mut cluster = Cluster::with_database(replicated(2));
         let away = cluster.node_of(2);

@@ -28,10 +28,9 @@ pub fn follow_spec(state: &State, before: &Service, service: &mut Service, inten
     let is_new = intent != Intent::Rollback && !is_in_use(state, before, container);
     let is_retry = intent != Intent::Change && service.hook_failure().is_some();
     // A container whose hook has failed on the restored data does not come back.
-    service
-        .gates
-        .interrupted
-        .take_if(|stopped| is_new && *stopped == before.container() && before.hook_failure().is_some());
+    if is_new && service.gates.interrupted == Some(before.container()) && before.hook_failure().is_some() {
+        service.gates.interrupted = None;
+    }
     let comes_back = service.gates.interrupted.is_some();
     let has_stable_task =
         || comes_back || state.tasks_of(&before.id).any(|task| is_stable_server(before, task));

@@ -9,16 +9,11 @@ pub fn repeat(step: &mut Step<'_>, restore: &VolumeRestore) {
     let migrations = step.state.migrations_after(restore);
     let mut stopped = Vec::new();
     for migration in migrations.repeated {
-        let mut service = with_prerequisites(step, migration, &users);
-        note_interruption(&mut service);
+        let mut service = interrupted(step, migration, &users);
         set_hook_due(&mut service, migration.spec.hook_steps > 0);
         stopped.push(service);
     }
-    for dependent in &migrations.dependents {
-        let mut service = with_prerequisites(step, dependent, &[]);
-        note_interruption(&mut service);
-        stopped.push(service);
-    }
+    stopped.extend(migrations.dependents.iter().map(|service| interrupted(step, service, &[])));
     let stacks: Vec<_> = migrations.skipped.iter().map(|(service, _)| &service.stack).collect();
     let of_stacks =
         step.state.services().filter(|service| restore.skips_migrations && stacks.contains(&&service.stack));
@@ -33,10 +28,12 @@ fn with_prerequisites(step: &Step<'_>, before: &Service, users: &[&Service]) -> 
     service
 }
 
-fn note_interruption(service: &mut Service) {
+fn interrupted(step: &Step<'_>, before: &Service, users: &[&Service]) -> Service {
+    let mut service = with_prerequisites(step, before, users);
     if service.is_good && !service.is_gated() && !service.spec.mode.is_job() {
         service.gates.interrupted = Some(service.container());
     }
+    service
 }
 
 /// Frees a service that the failed migration of an earlier restore keeps down. Only a restore closes the gates of a stable version.
@@ -94,8 +91,12 @@ pub fn end_wait(step: &mut Step<'_>, task: &Task) {
         service.gates.interrupted.is_some() && task.is_running() && service.gates.has_passed(container);
     if has_started || is_back {
         let mut service = service.clone();
-        service.gates.prerequisites.retain(|_| !has_started);
-        service.gates.interrupted.take_if(|_| is_back);
+        if has_started {
+            service.gates.prerequisites.clear();
+        }
+        if is_back {
+            service.gates.interrupted = None;
+        }
         step.state.put_service(service, &mut step.events);
     }
 }
