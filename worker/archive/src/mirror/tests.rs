@@ -78,7 +78,9 @@ fn copy_follows_each_kind_of_change() {
 #[test]
 fn unchanged_tree_is_neither_read_nor_written() {
     let lab = Lab::with(TREE);
+    // The files before it may have settled only during the last pass.
     lab.settle("z");
+    lab.update_with(Pass::Live, &|_| Ok(())).unwrap();
     let (_, version) = TreeVersion::with_tally(&lab.open("copy")).unwrap();
     lab.update_with(Pass::Paused, &|bytes| if bytes == 0 { Ok(()) } else { Err(io::Error::other("read")) })
         .unwrap();
