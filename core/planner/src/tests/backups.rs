@@ -185,9 +185,11 @@ fn hook_runs_again_before_a_task_sees_restored_data() {
 }
 
 /// Three replicas of `v1` are stopped, and their hook has not begun again. `v2` arrives with a canary.
-fn deployed_during_restore() -> Cluster {
-    let staged =
-        |image| StoredSpec { mode: ServiceMode::Replicated { replicas: 3 }, canaries: 1, ..hooked(image) };
+fn staged(image: &str) -> StoredSpec {
+    StoredSpec { mode: ServiceMode::Replicated { replicas: 3 }, canaries: 1, ..hooked(image) }
+}
+
+fn restored_and_not_migrated() -> Cluster {
     let mut cluster = Cluster::serving(staged("v1"));
     let first = cluster.live(1).into_iter().find(|task| task.slot == 1).unwrap();
     let wish = RestoreWish { node: Some(first.node), ..wish() };
@@ -198,6 +200,20 @@ fn deployed_during_restore() -> Cluster {
         cluster.run_for(MINUTE_MS);
         assert_eq!(cluster.advance_restore(&record, step), Reply::Done);
     }
+    cluster
+}
+
+#[test]
+fn rollback_during_a_restore_migrates() {
+    let mut cluster = restored_and_not_migrated();
+    cluster.deploy_as(staged("v0"), swarm_state::ReleasePart { is_rollback: true, ..Default::default() });
+    assert_eq!(cluster.images(), "");
+    assert_eq!(cluster.pass_hook(), 1);
+    assert_eq!(cluster.images(), "v0 v0 v0");
+}
+
+fn deployed_during_restore() -> Cluster {
+    let mut cluster = restored_and_not_migrated();
     let mut next = staged("v2");
     next.update.on_failure = FailureAction::Rollback;
     cluster.deploy(next);

@@ -31,28 +31,36 @@ pub fn follow_spec(state: &State, before: &Service, service: &mut Service, inten
     if is_new && service.gates.interrupted == Some(before.container()) && before.hook_failure().is_some() {
         service.gates.interrupted = None;
     }
+    let migrates_back = intent == Intent::Rollback && has_unmigrated_data(before);
     let comes_back = service.gates.interrupted.is_some();
     let has_stable_task =
         || comes_back || state.tasks_of(&before.id).any(|task| is_stable_server(before, task));
     let Service { spec, gates, .. } = service;
     if spec.hook_steps == 0 {
         pass_hook(gates, container);
+    } else if is_new || migrates_back {
+        gates.awaiting_hook.insert(container);
     } else if intent == Intent::Rollback {
         gates.awaiting_hook.remove(&container);
-    } else if is_new {
-        gates.awaiting_hook.insert(container);
     }
     if spec.canaries == 0 || intent == Intent::Rollback || (is_new && !has_stable_task()) {
         gates.awaiting_promotion.remove(&container);
     } else if is_new {
         gates.awaiting_promotion.insert(container);
     }
-    if is_new || intent != Intent::Change {
+    if is_new || (intent != Intent::Change && !migrates_back) {
         gates.prerequisites.clear();
     }
     if let Some(hook) = gates.hook.as_mut().filter(|_| is_new || is_retry) {
         hook.state = HookState::Superseded;
     }
+}
+
+/// Restored data needs the steps of whichever version starts on it. Once they have failed, a rollback without them is the way out.
+fn has_unmigrated_data(service: &Service) -> bool {
+    let gates = &service.gates;
+    service.hook_failure().is_none()
+        && gates.interrupted.is_some_and(|stopped| gates.awaiting_hook.contains(&stopped))
 }
 
 /// The steps of a later container also migrate the data for the one that a restore has stopped.
