@@ -60,15 +60,24 @@ impl Strike {
 pub struct Circumstances {
     pub strike: Option<Strike>,
     pub has_stopped_database: bool,
-    pub has_restored: bool,
+    /// The times of the restores.
+    pub restores_ms: Vec<Range<u64>>,
 }
 
 impl Circumstances {
+    /// A server that is cut off serves the version that it knows. Every other response must have the right one.
+    pub fn is_judged(&self, request: &Request) -> bool {
+        self.excuse(request)
+            .is_none_or(|exception| request.result.is_ok() && exception != Exception::ServerAway)
+    }
+
     pub fn excuse(&self, request: &Request) -> Option<Exception> {
         let by_fault = self.strike.as_ref().and_then(|strike| strike.excuse(request));
+        let overlaps =
+            |time: &Range<u64>| request.time_ms.end >= time.start && request.time_ms.start <= time.end;
         by_fault.or(match request.kind {
             Kind::Order if self.has_stopped_database => Some(Exception::DatabaseAway),
-            Kind::Page | Kind::Api if self.has_restored => Some(Exception::Restoring),
+            Kind::Page | Kind::Api if self.restores_ms.iter().any(overlaps) => Some(Exception::Restoring),
             _ => None,
         })
     }

@@ -5,7 +5,7 @@ use super::exceptions::{Circumstances, Strike, check_none_failed};
 use super::growth::Growth;
 use super::health::await_convergence;
 use super::journal::Journal;
-use super::operator::{Command, Operator, Situation};
+use super::operator::{Command, Intent, Operator, Situation};
 use super::orders::Orders;
 use super::plan::{Action, At, Fault, Harm, Round, Victim};
 use super::releases::{History, Outcome, check_canaries};
@@ -14,6 +14,7 @@ use super::visitors::{Request, Visitor};
 use super::{HEALS, join};
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
+use std::ops::Range;
 use std::time::Duration;
 use std::{mem, thread};
 use swarm_tests::poll::pause;
@@ -73,8 +74,8 @@ impl<'a, 'w> Soak<'a, 'w> {
         }
         await_convergence(self.cluster, self.visitors, &self.history.latest()?.1, self.journal)?;
         let has_stopped_database = self.has_stopped_database(round, &commands, strike.as_ref());
-        let has_restored = round.actions.iter().any(|At(_, action)| *action == Action::Restore);
-        self.judge(&commands, &Circumstances { strike, has_stopped_database, has_restored })?;
+        let restores_ms = commands.iter().filter_map(restore_time_ms).collect();
+        self.judge(&commands, &Circumstances { strike, has_stopped_database, restores_ms })?;
         eventually("the former data is deleted", || self.cluster.remove_former_data())?;
         self.growth.measure(self.cluster, self.situation.spared)?;
         self.look_around()
@@ -209,7 +210,7 @@ impl<'a, 'w> Soak<'a, 'w> {
                 (Err(_), None) => "requests that failed without a reason".to_owned(),
             });
         }
-        requests.retain(|request| circumstances.excuse(request).is_none());
+        requests.retain(|request| circumstances.is_judged(request));
         self.journal.check(check_none_failed(&requests));
         self.journal.check(self.history.check_editions(commands, &requests));
         self.journal.check(check_canaries(commands, &requests));
@@ -234,4 +235,10 @@ impl<'a, 'w> Soak<'a, 'w> {
 
 fn ensure_success(commands: &[Command]) -> Result<()> {
     commands.iter().try_for_each(|command| command.output.clone().ok().map(drop))
+}
+
+/// The services are back when a restore succeeds, and every proxy knows that a second later. A failed one may continue.
+fn restore_time_ms(command: &Command) -> Option<Range<u64>> {
+    let end = if command.output.code == 0 { command.time_ms.end + 1_000 } else { u64::MAX };
+    matches!(command.intent, Intent::Restore).then_some(command.time_ms.start..end)
 }
