@@ -18,6 +18,7 @@ impl From<&model::Engine> for v1::Engine {
             labels: engine.labels.clone(),
             refuses_host_rights: engine.refuses_host_rights,
             is_away: engine.is_away,
+            is_disk_full: engine.is_disk_full,
             config_networks: engine.config_networks.iter().cloned().collect(),
         }
     }
@@ -32,6 +33,7 @@ impl From<v1::Engine> for model::Engine {
             labels: engine.labels,
             refuses_host_rights: engine.refuses_host_rights,
             is_away: engine.is_away,
+            is_disk_full: engine.is_disk_full,
             config_networks: engine.config_networks.into_iter().collect(),
         }
     }

@@ -58,13 +58,13 @@ prop_compose! {
 }
 prop_compose! {
     fn engine()(version in text(), platform in (text(), text()), resources in any::<(u64, u64)>(),
-        labels in words(), flags: (bool, bool)) -> Engine {
+        labels in words(), flags: (bool, bool), is_disk_full: bool) -> Engine {
         let (os, architecture) = platform;
         let (nano_cpus, memory_bytes) = resources;
         let (platform, resources) = (Platform { os, architecture }, Resources { nano_cpus, memory_bytes });
         let (refuses_host_rights, is_away) = flags;
         let config_networks = labels.keys().cloned().collect();
-        Engine { version, platform, resources, labels, refuses_host_rights, is_away, config_networks }
+        Engine { version, platform, resources, labels, refuses_host_rights, is_away, config_networks, is_disk_full }
     }
 }
 prop_compose! {

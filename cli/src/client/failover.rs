@@ -1,4 +1,4 @@
-//! Chooses one of several managers: the first that responds and knows a leader.
+//! Chooses one of several managers: the first that responds, knows a leader and has room for images.
 //!
 //! A manager that is cut off from the others still accepts connections, so each one is asked for its quorum. If none has a leader, the
 //! first that responded is used anyway: lists and `doctor` work without a quorum, and other requests wait for the election.
@@ -19,7 +19,7 @@ use tonic::transport::Channel;
 
 /// The other managers are dialed after this time, so that usually only the first gets a connection.
 const HEAD_START: Duration = Duration::from_millis(300);
-/// How long to wait for a better manager after one without a leader has responded.
+/// How long to wait for a better manager after one without a leader, or with a full disk, has responded.
 const LEADER_WAIT: Duration = Duration::from_secs(2);
 const REACH_DEADLINE: Duration = Duration::from_secs(3);
 
@@ -28,9 +28,28 @@ pub struct Connection {
     pub channel: Channel,
     /// The managers that the cluster names. `None` unless this manager is known to have a leader, without which its list may be outdated.
     pub managers: Option<Vec<String>>,
+    is_disk_full: bool,
 }
 
 impl Connection {
+    /// `cluster`: the manager's response, if it was asked and has given one.
+    pub fn new(address: String, channel: Channel, cluster: Option<v1::GetClusterResponse>) -> Self {
+        let is_disk_full = cluster.as_ref().is_some_and(|cluster| cluster.is_disk_full);
+        let managers = cluster.filter(has_leader).map(|cluster| cluster.manager_addresses);
+        Self { address, channel, managers, is_disk_full }
+    }
+
+    /// True if no other manager could do more.
+    pub fn is_sound(&self) -> bool {
+        self.managers.is_some() && !self.is_disk_full
+    }
+
+    /// The better of the two. Of equals, the earlier one stays.
+    pub fn or_earlier(self, earlier: Option<Self>) -> Self {
+        let rank = |one: &Self| (one.managers.is_some(), one.is_sound());
+        earlier.filter(|earlier| rank(earlier) >= rank(&self)).unwrap_or(self)
+    }
+
     pub fn into_current(self) -> (Channel, Option<String>) {
         (self.channel, Some(self.address))
     }
@@ -53,11 +72,7 @@ pub async fn connect(identity: &Arc<UserIdentity>, addresses: &[String]) -> Resu
     let mut failures = Vec::new();
     while let Some(Ok(result)) = attempts.join_next().await {
         match result {
-            Ok(connection) if connection.managers.is_some() => return Ok(connection),
-            Ok(leaderless) => {
-                let better = timeout_at(Instant::now() + LEADER_WAIT, first_with_leader(attempts)).await;
-                return Ok(better.ok().flatten().unwrap_or(leaderless));
-            }
+            Ok(first) => return Ok(best(first, attempts).await),
             Err(failure) => failures.push(failure),
         }
     }
@@ -114,21 +129,23 @@ async fn attempt(
     let channel = identity.channel(&address).await.map_err(|e| (address.clone(), e))?;
     // A rejection is not reported here, because the command's own request gets it too, with a message about that command.
     let cluster = call(ControlClient::new(channel.clone()).get_cluster(v1::GetClusterRequest {})).await.ok();
-    let managers = cluster.filter(has_leader).map(|cluster| cluster.manager_addresses);
-    Ok(Connection { address, channel, managers })
+    Ok(Connection::new(address, channel, cluster))
 }
 
-pub fn has_leader(cluster: &v1::GetClusterResponse) -> bool {
+fn has_leader(cluster: &v1::GetClusterResponse) -> bool {
     cluster.quorum.as_ref().is_some_and(|quorum| !quorum.leader.is_empty())
 }
 
-async fn first_with_leader(mut attempts: JoinSet<Result<Connection, Failure>>) -> Option<Connection> {
-    loop {
-        match attempts.join_next().await? {
-            Ok(Ok(connection)) if connection.managers.is_some() => return Some(connection),
-            _ => {}
+async fn best(mut chosen: Connection, mut attempts: JoinSet<Result<Connection, Failure>>) -> Connection {
+    let deadline = Instant::now() + LEADER_WAIT;
+    while !chosen.is_sound()
+        && let Ok(Some(result)) = timeout_at(deadline, attempts.join_next()).await
+    {
+        if let Ok(Ok(other)) = result {
+            chosen = other.or_earlier(Some(chosen));
         }
     }
+    chosen
 }
 
 /// A manager that rejects the identity explains more than those that are down. An address that now belongs to another cluster
@@ -162,6 +179,28 @@ mod tests {
 
     fn foreign(address: &str) -> Failure {
         (address.into(), DialError::ForeignCa { addr: address.into() })
+    }
+
+    fn manager(address: &str) -> Connection {
+        let leader = if address == "leaderless" { "" } else { "h1" };
+        let quorum = Some(v1::Quorum { leader: leader.into(), ..Default::default() });
+        let cluster =
+            v1::GetClusterResponse { quorum, is_disk_full: address == "full", ..Default::default() };
+        Connection::new(
+            address.into(),
+            Channel::from_static("http://127.0.0.1:1").connect_lazy(),
+            Some(cluster),
+        )
+    }
+
+    #[tokio::test]
+    async fn manager_with_a_full_disk_ranks_between_the_others() {
+        for [first, second, chosen] in
+            [["full", "sound", "sound"], ["full", "leaderless", "full"], ["leaderless", "full", "full"]]
+        {
+            let attempts = JoinSet::from_iter([std::future::ready(Ok(manager(second)))]);
+            assert_eq!(best(manager(first), attempts).await.address, chosen);
+        }
     }
 
     #[test]

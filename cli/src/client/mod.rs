@@ -182,7 +182,7 @@ async fn over_tcp(target: &Target, given: &[String]) -> Result<Connection, CliEr
     match (&target.context, given) {
         (None, [only]) => {
             let channel = identity.channel(only).await.map_err(|error| identity::dial_error(only, &error))?;
-            Ok(Connection { address: only.clone(), channel, managers: None })
+            Ok(Connection::new(only.clone(), channel, None))
         }
         (None, _) => failover::connect(&identity, given).await,
         (Some(name), _) => {
@@ -204,7 +204,7 @@ async fn over_tcp(target: &Target, given: &[String]) -> Result<Connection, CliEr
 /// A single host need not be a manager, so that `join` and `unlock` can reach it.
 async fn over_ssh(target: &Target, given: &[SshDestination]) -> Result<Connection, CliError> {
     if let ([only], None) = (given, &target.cluster) {
-        return Ok(Connection { address: only.url(), channel: ssh::channel(only).await?, managers: None });
+        return Ok(Connection::new(only.url(), ssh::channel(only).await?, None));
     }
     let connection = ssh::choose(&target.ssh_order(given), target.cluster.as_deref()).await?;
     if let Some(name) = &target.context {

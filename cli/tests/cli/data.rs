@@ -322,6 +322,7 @@ pub fn cluster() -> v1::GetClusterResponse {
         ..Default::default()
     };
     v1::GetClusterResponse {
+        is_disk_full: false,
         backups: None,
         encryption_switch: None,
         deployer_stack: String::new(),

@@ -23,6 +23,9 @@ pub struct Engine {
     /// The names of its config-only networks. Since `MACVLAN_LEVEL`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub config_networks: BTreeSet<String>,
+    /// True if it has no room for another image or container. Since `FULL_DISK_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_disk_full: bool,
 }
 
 /// CPU and memory.

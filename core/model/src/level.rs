@@ -33,6 +33,8 @@ pub const IMAGE_TURNOVER_LEVEL: u32 = 12;
 pub const LOGIN_LEVEL: u32 = 12;
 /// The first level at which proxies log requests.
 pub const REQUEST_LOG_LEVEL: u32 = 12;
+/// The first level at which new tasks avoid a node whose disk is full.
+pub const FULL_DISK_LEVEL: u32 = 12;
 /// The first level with the history of stacks, `pre_start` hooks and canaries.
 pub const RELEASES_LEVEL: u32 = 11;
 /// The first level at which managers store images, and nodes fetch them.

@@ -225,6 +225,7 @@ mod tests {
                 labels: Labels::from([("rack".into(), "7".into())]),
                 refuses_host_rights: false,
                 config_networks: Default::default(),
+                is_disk_full: false,
                 is_away: false,
             }),
             keeps_stuck_tasks: false,

@@ -1,6 +1,7 @@
 //! Chooses nodes for new tasks: it leaves out the nodes that cannot run the task, and takes the best of the others.
 //!
-//! A node that is cut off ranks last, but is not left out. So the data path check never stops a task or keeps one from starting.
+//! An impaired node is cut off, or has a full disk. It ranks last, but is not left out, so neither check stops a task or keeps one
+//! from starting.
 
 use crate::anonymous::{self, AnonymousHome};
 use crate::classify::MANY_FAILURES;
@@ -44,7 +45,7 @@ pub type Groups = Vec<Vec<String>>;
 /// Nodes of the same groups are compared by these fields, in this order. The lowest one gets the task.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct NodeRank {
-    is_cut_off: bool,
+    is_impaired: bool,
     has_failures: bool,
     tasks_of_service: u32,
     all_tasks: usize,
@@ -147,17 +148,19 @@ impl<'v, 'a> Candidates<'v, 'a> {
         self.anonymous_homes.get(&slot).copied()
     }
 
-    /// The best node that is not cut off, and on which no task of the service has kept failing.
+    /// The best node that is not impaired, and on which no task of the service has kept failing.
     pub fn choose_without_failures(&mut self, version: Revision, spec: &StoredSpec) -> Option<&'a Node> {
         self.best(version, spec).filter(|node| !self.is_avoided(node.id))
     }
 
     fn is_avoided(&self, node: NodeId) -> bool {
-        self.failing.contains(&node) || self.is_cut_off(node)
+        self.failing.contains(&node) || self.is_impaired(node)
     }
 
-    fn is_cut_off(&self, node: NodeId) -> bool {
-        self.needs_data_path && self.view.state.node(&node).is_some_and(|node| node.is_cut_off)
+    fn is_impaired(&self, node: NodeId) -> bool {
+        let Some(node) = self.view.state.node(&node) else { return false };
+        (self.needs_data_path && node.is_cut_off)
+            || node.engine.as_ref().is_some_and(|engine| engine.is_disk_full)
     }
 
     pub fn place(&mut self, spec: &StoredSpec, node: &Node, replaces: &[&Task]) {
@@ -253,10 +256,10 @@ impl<'v, 'a> Candidates<'v, 'a> {
     }
 
     /// True if the new task should run on the old task's node: that causes no extra downtime, and spreads the service as well as moving
-    /// to `best` would. If only one of the two nodes is cut off, the other gets the task.
+    /// to `best` would. If only one of the two nodes is impaired, the other gets the task.
     fn should_stay(&self, request: &Request<'_, 'a>, old: &Choice<'a>, best: &Node) -> bool {
-        if self.is_cut_off(old.node.id) != self.is_cut_off(best.id) {
-            return self.is_cut_off(best.id);
+        if self.is_impaired(old.node.id) != self.is_impaired(best.id) {
+            return self.is_impaired(best.id);
         }
         if old.needs_their_room && !request.stops_first {
             return false;
@@ -287,13 +290,13 @@ impl<'v, 'a> Candidates<'v, 'a> {
         self.rankings.entry(version).or_default()
     }
 
-    /// The best of the nodes that can run a new task. Reachability weighs most, then failures, then the service's tasks in the node's groups.
+    /// The best of the nodes that can run a new task. Impairment weighs most, then failures, then the service's tasks in the node's groups.
     fn best(&mut self, version: Revision, spec: &StoredSpec) -> Option<&'a Node> {
         let ranking = self.ranking(version, spec);
         let best_of_each = ranking.suitable.iter().filter_map(|(groups, nodes)| {
             let best = *nodes.first()?;
             let tasks_in_groups: Vec<usize> = groups.iter().map(|group| ranking.tasks_in(group)).collect();
-            Some((best.is_cut_off, best.has_failures, tasks_in_groups, best))
+            Some((best.is_impaired, best.has_failures, tasks_in_groups, best))
         });
         let (.., best) = best_of_each.min()?;
         self.view.state.node(&best.node)
@@ -344,7 +347,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
     fn rank(&self, node: NodeId) -> NodeRank {
         let leaving = self.leaving.get(&node).copied().unwrap_or_default();
         NodeRank {
-            is_cut_off: self.is_cut_off(node),
+            is_impaired: self.is_impaired(node),
             has_failures: self.failing.contains(&node),
             tasks_of_service: self.loads.tasks_of_service(node).saturating_sub(leaving),
             all_tasks: self.loads.all_tasks(node),

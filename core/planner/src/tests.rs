@@ -146,6 +146,7 @@ impl Cluster {
             labels: Labels::new(),
             refuses_host_rights: false,
             config_networks: Default::default(),
+            is_disk_full: false,
             is_away: false,
         };
         self.ask(Command::NoteEngine(NoteEngine { node, session, engine: Some(engine) }));

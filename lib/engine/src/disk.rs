@@ -57,6 +57,11 @@ impl EngineDisk {
         self.room() < 100
     }
 
+    /// True if less than a hundredth of the reserve is left, which is at most about 100 MB.
+    pub fn is_full(&self) -> bool {
+        self.room() == 0
+    }
+
     /// The free bytes or inodes, whichever are scarcer, in percent of their reserve.
     fn room(&self) -> u64 {
         let percent = |available: u64, reserve: u64| {

@@ -139,6 +139,12 @@ impl BlobStore {
         self.blocking(move |store| store.ensure_room(bytes)).await
     }
 
+    /// True if even an empty upload would be rejected. Does not wait for a disk that hangs.
+    pub async fn is_full(self: &Arc<Self>) -> bool {
+        let room = tokio::time::timeout(std::time::Duration::from_millis(200), self.check_room(0)).await;
+        matches!(room, Ok(Err(ReceiveError::DiskFull { .. })))
+    }
+
     async fn blocking<T: Send + 'static, E: From<io::Error> + Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, E> + Send + 'static,

@@ -3830,6 +3830,9 @@ pub struct Engine {
     /// the names of its config-only networks; since feature level 11
     #[prost(string, repeated, tag = "9")]
     pub config_networks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// new tasks avoid the node; since feature level 12
+    #[prost(bool, tag = "10")]
+    pub is_disk_full: bool,
 }
 /// What the answering manager can tell about a node being up. For information only; no decision depends on it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6657,6 +6660,9 @@ pub struct GetClusterResponse {
     /// absent without a repository, and for a deployer; since feature level 12
     #[prost(message, optional, tag = "12")]
     pub backups: ::core::option::Option<BackupOverview>,
+    /// this manager accepts no images, so a client prefers another; since feature level 12
+    #[prost(bool, tag = "13")]
+    pub is_disk_full: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quorum {

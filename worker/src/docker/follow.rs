@@ -99,6 +99,7 @@ async fn serve(
         ended = follow_changes(follower, events, offered) => ended,
         ended = reconnect::revive_stopped(host, &docker, &containers, networks_synced) => ended,
         ended = host.task_board.images.keep_clean(&docker, host.as_ref()) => ended,
+        never = host.task_board.watch_disk(&docker) => match never {},
     }
 }
 

@@ -7,7 +7,7 @@ mod login;
 
 pub use login::{Login, forbid_prompts, real_host};
 
-use super::failover::{Connection, has_leader};
+use super::failover::Connection;
 use crate::error::{CliError, exit};
 use crate::stdio::say;
 use login::SshProcess;
@@ -88,7 +88,7 @@ pub async fn log_in_again(destination: &SshDestination) -> Result<Channel, CliEr
     channel(destination).await
 }
 
-/// The first host that is a manager and knows a leader, or else the first manager. With `cluster`, hosts of other clusters are skipped.
+/// The first host that is a sound manager, or else the best manager. With `cluster`, hosts of other clusters are skipped.
 pub(super) async fn choose(
     destinations: &[SshDestination],
     cluster: Option<&str>,
@@ -97,11 +97,11 @@ pub(super) async fn choose(
     let mut failures = Vec::new();
     for destination in destinations {
         match attempt(destination, cluster).await {
-            Ok(connection) if connection.managers.is_some() => {
+            Ok(connection) if connection.is_sound() => {
                 chosen = Some(connection);
                 break;
             }
-            Ok(leaderless) => chosen = chosen.or(Some(leaderless)),
+            Ok(impaired) => chosen = Some(impaired.or_earlier(chosen)),
             Err(error) => failures.push(error),
         }
     }
@@ -131,8 +131,7 @@ async fn attempt(destination: &SshDestination, cluster: Option<&str>) -> Result<
         return Err(CliError::NotPermitted(format!("{destination}: it belongs to another cluster now"))
             .with_help("change the context's hosts with `swarmctl context update`"));
     }
-    let managers = has_leader(&overview).then_some(overview.manager_addresses);
-    Ok(Connection { address: destination.url(), channel, managers })
+    Ok(Connection::new(destination.url(), channel, Some(overview)))
 }
 
 async fn overview(channel: &Channel) -> Result<v1::GetClusterResponse, Status> {

@@ -1,4 +1,4 @@
-//! New tasks avoid nodes that are cut off, but no task stops or waits for that reason.
+//! New tasks avoid nodes that are cut off or have a full disk, but no task stops or waits for that reason.
 
 use super::*;
 
@@ -65,4 +65,17 @@ fn update_stays_with_its_volume_on_a_cut_off_node() {
     cluster.settle();
     assert_eq!(cluster.node_of(1), home);
     assert_eq!(cluster.live(1)[0].version, cluster.service(1).version);
+}
+
+#[test]
+fn only_movable_tasks_avoid_a_full_disk() {
+    for (spec, expected) in [(replicated(5), 0), (constrained(replicated(2), "node.hostname == h1"), 2)] {
+        let mut cluster = Cluster::new();
+        let engine = cluster.state.node(&id(1)).unwrap().engine.clone().unwrap();
+        let engine = Some(Engine { is_disk_full: true, ..engine });
+        cluster.ask(Command::NoteEngine(NoteEngine { node: id(1), session: id(1), engine }));
+        cluster.create(1, spec);
+        cluster.settle();
+        assert_eq!(tasks_on_h1(&cluster), expected);
+    }
 }

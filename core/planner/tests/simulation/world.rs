@@ -179,6 +179,7 @@ impl World {
             labels: Labels::new(),
             refuses_host_rights: false,
             config_networks: Default::default(),
+            is_disk_full: false,
             is_away: false,
         };
         self.hosts[number].is_connected = true;

@@ -9,11 +9,11 @@ use super::volumes::MoveStep;
 use super::{Command, CreateNetwork, NewEndpoint};
 use swarm_model::{
     ANONYMOUS_VOLUMES_LEVEL, BACKUPS_LEVEL, CRASH_GRACE_LEVEL, DATA_LEVEL, DEPLOYER_LEVEL, DnsName,
-    FIRST_RELEASED_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL, IMAGES_LEVEL, IPV6_DISABLED_LEVEL, KEPT_TASKS_LEVEL,
-    LOGIN_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, ORPHANS_LEVEL, POLICY_LEVEL, REACHABILITY_LEVEL,
-    READINESS_LEVEL, REBALANCE_LEVEL, RELEASE_RUNS_LEVEL, RELEASES_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL,
-    SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, TUNNELS_LEVEL, USER_RENEWAL_LEVEL,
-    VOLUME_MOVES_LEVEL, highest_level,
+    FIRST_RELEASED_LEVEL, FULL_DISK_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL, IMAGES_LEVEL, IPV6_DISABLED_LEVEL,
+    KEPT_TASKS_LEVEL, LOGIN_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, ORPHANS_LEVEL, POLICY_LEVEL,
+    REACHABILITY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RELEASE_RUNS_LEVEL, RELEASES_LEVEL, RESTARTS_LEVEL,
+    ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, TUNNELS_LEVEL,
+    USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
 };
 
 impl Command {
@@ -126,7 +126,8 @@ impl Command {
             }
             Self::NoteEngine(note) => {
                 let has_config_networks = note.engine.iter().any(|engine| !engine.config_networks.is_empty());
-                highest_level(&[(has_config_networks, MACVLAN_LEVEL)])
+                let is_disk_full = note.engine.iter().any(|engine| engine.is_disk_full);
+                highest_level(&[(has_config_networks, MACVLAN_LEVEL), (is_disk_full, FULL_DISK_LEVEL)])
             }
             Self::UpdateFile(update) => highest_level(&[(!update.deferred.is_empty(), SLOTS_LEVEL)]),
             Self::JudgeVersion(judge) => highest_level(&[

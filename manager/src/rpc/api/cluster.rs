@@ -25,6 +25,7 @@ pub async fn get(ctx: &ManagerContext, scope: &StackScope) -> Result<v1::GetClus
         }
     }
     warnings.extend(ctx.peers.other_epochs.warnings(&epochs::lineage(&ctx.peers)));
+    let is_disk_full = ctx.blobs.is_full().await;
     ctx.replica.read(|state| {
         warnings.extend(state.cluster().and_then(exposure));
         warnings.extend(cut_off_warning(state));
@@ -36,6 +37,7 @@ pub async fn get(ctx: &ManagerContext, scope: &StackScope) -> Result<v1::GetClus
             networks: count(state.open_networks().filter(|network| scope.includes_network(network)).count()),
             endpoints: count(state.endpoints().len()),
             warnings,
+            is_disk_full,
             rotation: rotation(state),
             encryption_switch: encryption_switch(state),
             backups: backup_status::overview(state, swarm_os::now_ms()),
@@ -52,6 +54,7 @@ pub async fn get(ctx: &ManagerContext, scope: &StackScope) -> Result<v1::GetClus
                 nodes: overview.nodes,
                 networks: overview.networks,
                 manager_addresses: overview.manager_addresses,
+                is_disk_full,
                 ..Default::default()
             },
         })

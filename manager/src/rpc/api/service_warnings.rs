@@ -183,6 +183,7 @@ mod tests {
                 labels: Default::default(),
                 refuses_host_rights: false,
                 config_networks: Default::default(),
+                is_disk_full: false,
                 is_away: false,
             };
             let (node, session) = (node_id(1), Id::from_random([1; 16]));

@@ -43,7 +43,7 @@ pub(crate) struct Images {
     loads: tokio::sync::Semaphore,
     own_pulls: OwnPulls,
     record: Record,
-    disk: Disk,
+    pub(super) disk: Disk,
     /// Held from the decision to remove an image until it is gone.
     removal: tokio::sync::Mutex<()>,
 }

@@ -25,6 +25,7 @@ use own_pauses::OwnPauses;
 use parking_lot::Mutex;
 use seen_data::SeenDataRecord;
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::num::NonZero;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -42,6 +43,7 @@ use volume_locks::VolumeLocks;
 const STARTS_PER_CPU: usize = 2;
 /// After the engine has been absent for this time, the node reports that it has none.
 const ENGINE_GRACE: Duration = Duration::from_secs(30);
+const DISK_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) struct TaskBoard {
     pub(crate) takes_tasks: bool,
@@ -224,6 +226,7 @@ impl TaskBoard {
             EngineOffer::Offered(Engine {
                 refuses_host_rights: self.refuses_host_rights,
                 config_networks,
+                is_disk_full: matches!(&*self.engine.borrow(), EngineOffer::Offered(known) if known.is_disk_full),
                 ..engine_from_info(info)
             })
         } else {
@@ -234,6 +237,15 @@ impl TaskBoard {
             *known = offer;
             changed
         });
+    }
+
+    /// Tells the managers whether the engine's disk is full.
+    pub(crate) async fn watch_disk(&self, docker: &DockerClient) -> Infallible {
+        loop {
+            let is_full = self.images.disk.measure(docker).await.is_some_and(|disk| disk.is_full());
+            self.engine.send_if_modified(|offer| set_disk_full(offer, is_full));
+            tokio::time::sleep(DISK_INTERVAL).await;
+        }
     }
 
     /// Marks the engine as away, so that it gets no new tasks. It is reported as gone only after [`ENGINE_GRACE`], which leaves time for a
@@ -270,6 +282,12 @@ impl TaskBoard {
     }
 }
 
+/// Returns whether the offer has changed.
+fn set_disk_full(offer: &mut EngineOffer, is_full: bool) -> bool {
+    let EngineOffer::Offered(engine) = offer else { return false };
+    std::mem::replace(&mut engine.is_disk_full, is_full) != is_full
+}
+
 fn engine_from_info(info: &EngineInfo) -> Engine {
     let labels = info.labels.iter().map(|label| {
         let (key, value) = label.split_once('=').unwrap_or((label, ""));
@@ -286,5 +304,6 @@ fn engine_from_info(info: &EngineInfo) -> Engine {
         refuses_host_rights: false,
         is_away: false,
         config_networks: BTreeSet::new(),
+        is_disk_full: false,
     }
 }

@@ -8,7 +8,7 @@ use swarm_engine::info::EngineInfo;
 
 /// Remembers the engine's directories, which cannot change while it runs. Asking for them costs the engine several child processes.
 #[derive(Default)]
-pub(super) struct Disk {
+pub(crate) struct Disk {
     /// With the engine's run.
     info: Mutex<Option<(String, Arc<EngineInfo>)>>,
 }
@@ -16,9 +16,12 @@ pub(super) struct Disk {
 impl Disk {
     /// False if that cannot be determined.
     pub(super) async fn is_nearly_full(&self, docker: &DockerClient) -> bool {
-        let Some(info) = self.info(docker).await else { return false };
-        let disk = tokio::task::spawn_blocking(move || EngineDisk::fullest(&info)).await;
-        matches!(disk, Ok(Ok(disk)) if disk.is_nearly_full())
+        self.measure(docker).await.is_some_and(|disk| disk.is_nearly_full())
+    }
+
+    pub(crate) async fn measure(&self, docker: &DockerClient) -> Option<EngineDisk> {
+        let info = self.info(docker).await?;
+        tokio::task::spawn_blocking(move || EngineDisk::fullest(&info)).await.ok()?.ok()
     }
 
     async fn info(&self, docker: &DockerClient) -> Option<Arc<EngineInfo>> {
