@@ -79,6 +79,35 @@ mod slow {
     }
 
     #[test]
+    fn new_task_waits_until_the_node_of_its_database_knows_it() {
+        scenario(Setup::hosts(2), |w| {
+            let _engines = form(w, 2)?;
+            let h1 = w.host(1);
+            let h2 = w.host(2);
+            h1.ctl("network create back")?.ok()?;
+            for (name, node) in [("db", "h2"), ("web", "h1")] {
+                let flags = format!("--name {name} --network back --constraint node.hostname=={node}");
+                swarm(
+                    h1,
+                    &format!("docker service create -d --no-resolve-image {flags} {IMAGE} sleep 10000"),
+                )?
+                .ok()?;
+                all_run(h1, name, 1)?;
+            }
+            h2.freeze()?;
+            h1.ctl("service scale --detach web=2")?.ok()?;
+            wait_until_down(h2, h1)?;
+            eventually("the task says what it waits for", || {
+                let tasks = h1.ctl("service ps web")?.ok()?;
+                ensure!(tasks.contains("waiting for swarmd on h2"), "{tasks}");
+                Ok(())
+            })?;
+            h2.thaw()?;
+            all_run(h1, "web", 2).map(drop)
+        });
+    }
+
+    #[test]
     fn frozen_daemon_keeps_its_task_but_a_firewalled_host_does_not() {
         scenario(Setup::hosts(2), |w| {
             let _engines = form(w, 2)?;

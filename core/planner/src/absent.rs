@@ -1,5 +1,6 @@
 //! Decides how replacements treat a node in its grace. Its containers run, but it cannot start or stop one, or learn of new targets.
 
+use crate::admission::awaited_dependencies;
 use crate::grace::is_watched;
 use crate::lost::{is_daemon_away, is_in_grace};
 use crate::obstacle::{Blocked, Prospect, WaitCause};
@@ -9,6 +10,7 @@ use alloc::format;
 use alloc::vec::Vec;
 use swarm_model::{DnsName, Node, NodeState, Service, StoredSpec, Task, stack_name};
 use swarm_services::{DataKind, data_left_behind, moves_stop_first};
+use swarm_state::State;
 
 pub struct AbsentNodes<'a> {
     in_grace: Vec<&'a Node>,
@@ -18,15 +20,8 @@ pub struct AbsentNodes<'a> {
 
 impl<'a> AbsentNodes<'a> {
     pub fn of(view: &ServiceView<'a>) -> Self {
-        let absent = || view.state.nodes().filter(|node| is_daemon_away(node));
-        let in_grace = absent().filter(|node| is_in_grace(node, view.now_ms)).collect();
-        // Only probes tell a host that has failed from one that lacks its daemon.
-        let alive = absent().filter(|node| is_in_grace(node, view.now_ms) || is_watched(view.state, node));
-        // No probe has told yet whether these have crashed.
-        let is_in_doubt = |node: &&Node| {
-            node.status.state == NodeState::Unknown && !node.announced_stop && is_watched(view.state, node)
-        };
-        let alive = alive.chain(view.state.nodes().filter(is_in_doubt));
+        let in_grace = view.state.nodes().filter(|node| is_in_grace(node, view.now_ms)).collect();
+        let alive = view.state.nodes().filter(|node| is_closed_off(view.state, node, view.now_ms));
         let with_services =
             |node| closed_off_services(view, node).into_iter().map(move |service| (service, node));
         let closed_off = alive.flat_map(with_services).collect();
@@ -50,6 +45,16 @@ impl<'a> AbsentNodes<'a> {
             .map_or(Ok(()), |(service, node)| Err(wait_for_service(service, node)))
     }
 
+    /// Fails if the task was placed as the daemon went away, and now waits for its return.
+    pub fn check_admission(&self, view: &ServiceView<'_>, new: &Task) -> Result<(), Blocked> {
+        if self.closed_off.is_empty() {
+            return Ok(());
+        }
+        let awaited = awaited_dependencies(view.state, new, view.now_ms);
+        let away = awaited.iter().find(|dependency| dependency.manager.is_none());
+        away.map_or(Ok(()), |dependency| Err(wait_for_service(dependency.service, dependency.node)))
+    }
+
     /// Fails if a node in its grace would keep sending connections to the task after it has stopped.
     pub fn check_callers(&self, view: &ServiceView<'_>, old: &Task) -> Result<(), Blocked> {
         let knows =
@@ -62,6 +67,12 @@ impl<'a> AbsentNodes<'a> {
             None => Ok(()),
         }
     }
+}
+
+/// True if the node's containers may run without a daemon. Only probes tell a host that has failed from one that lacks its daemon.
+pub fn is_closed_off(state: &State, node: &Node, now_ms: u64) -> bool {
+    let awaits_probe = node.status.state == NodeState::Unknown && !node.announced_stop;
+    is_in_grace(node, now_ms) || ((is_daemon_away(node) || awaits_probe) && is_watched(state, node))
 }
 
 /// The other services that share a network with this one's running tasks, and run on this node and on none that has a daemon.

@@ -16,6 +16,7 @@
 //! A scheduled job has `runs` instead of rollouts. `rebalance` chooses tasks for `replace` to move. `certificates` decides when to
 //! order the certificates of sites, and `image_cleanup` when to remove unused images. `release` has `swarm_release` decide for the leader.
 //! `grace` decides whether a node without a session keeps its tasks, and `absent` which replacements wait for it.
+//! `admission` names the nodes that must know a new task before it gets requests.
 //! `open_requests` decides when a stopping task has finished its requests. `backups` schedules backups, and plans restores.
 //!
 //! The crate is `no_std`, so it has no I/O, clocks or randomness.
@@ -24,6 +25,7 @@
 extern crate alloc;
 
 mod absent;
+mod admission;
 mod adopt;
 mod anonymous;
 pub mod backups;
@@ -69,6 +71,7 @@ mod volume_move;
 mod volumes;
 mod waiting;
 
+pub use admission::{Dependency, awaited_dependencies};
 pub use certificates::{
     AcmeSettings, CertificateStep, HostPlan, OrderError, SiteWatch, begin_attempt, plan_certificates,
     record_failure, record_issue, renewal_time, retry_for_deploy,
@@ -79,7 +82,7 @@ pub use drain::{DrainPhase, DrainSlot, drain_status};
 use drain_order::DrainOrder;
 pub use grace::HostWatch;
 pub use image_cleanup::ImageCleanup;
-pub use lost::{is_daemon_away, is_node_lost, is_task_lost, vouches_for_itself};
+pub use lost::{is_daemon_away, is_node_lost, is_task_lost};
 pub use move_result::{MoveResult, move_result};
 pub use node_removal::{must_stay_worker, removal_losses};
 pub use obstacle::{Prospect, UnsuitableNodes, WaitCause, Waiting, mismatch, unavailability};

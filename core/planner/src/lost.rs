@@ -3,7 +3,7 @@
 //! The tasks of a lost node are replaced if another node can run them. Otherwise they stay, because their containers may still run, or may
 //! have done their work.
 
-use swarm_model::{Node, NodeId, NodeState, Task};
+use swarm_model::{Node, NodeState, Task};
 use swarm_state::State;
 
 /// How long tasks stay on a Down node whose daemon has announced a restart, or has crashed on a live host.
@@ -26,15 +26,6 @@ pub fn is_daemon_away(node: &Node) -> bool {
     node.announced_stop
         && has_running_engine(node)
         && matches!(node.status.state, NodeState::Ready | NodeState::Unknown | NodeState::Down)
-}
-
-/// True if the node counts as available for tasks only because of a session with its own manager.
-pub fn vouches_for_itself(state: &State, id: &NodeId) -> bool {
-    let is_available = |node: &Node| {
-        node.status.state == NodeState::Ready && !node.announced_stop && has_running_engine(node)
-    };
-    state.node(id).is_some_and(is_available)
-        && state.session(id).is_some_and(|session| session.manager == *id)
 }
 
 /// Without one, a grace has no containers to preserve.

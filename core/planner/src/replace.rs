@@ -90,6 +90,9 @@ impl<'v, 'a> Replacer<'v, 'a> {
             None if keeps_failing(new) && target.slot.tasks.len() == 1 => {
                 self.steps.changes.extend(self.placer.place_elsewhere(target, new));
             }
+            _ if !new.is_running() && new.status.has_running_container() => {
+                self.absent_nodes().check_admission(self.view, new)?;
+            }
             _ => {}
         }
         Ok(())

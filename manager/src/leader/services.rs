@@ -9,7 +9,7 @@ use std::time::Duration;
 use swarm_identity::random;
 use swarm_model::{SERVICES_LEVEL, ServiceId, doubled};
 use swarm_os::now_ms;
-use swarm_planner::{Now, Timers, plan, vouches_for_itself};
+use swarm_planner::{Now, Timers, plan};
 use swarm_state::{Command, Reply};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -24,9 +24,6 @@ const RECHECK: Duration = Duration::from_secs(60);
 /// few plans.
 const PAUSE_PER_PLANNING_TIME: u32 = 9;
 const MAX_PLANNING_PAUSE: Duration = Duration::from_secs(1);
-/// How long planning waits for the state to show that a manager is silent, and how often it looks.
-const MAX_DOUBT: Duration = Duration::from_secs(3);
-const DOUBT_POLL: Duration = Duration::from_millis(50);
 
 /// What the leader knows about a service besides its records.
 #[derive(Default)]
@@ -68,14 +65,12 @@ pub async fn plan_services(ctx: Arc<ManagerContext>, stop: CancellationToken) {
         let clock_origin = Instant::now();
         let mut schedules = BTreeMap::<ServiceId, Schedule>::new();
         let mut leads = false;
-        let mut doubt_began = None;
         let mut next_recheck = clock_origin + RECHECK;
         loop {
             let wake_at =
                 schedules.values().filter_map(|schedule| schedule.due).fold(next_recheck, Instant::min);
             // Wait for a change, or until something is due.
             let _ = tokio::time::timeout_at(wake_at, changes.changed()).await;
-            doubt_began = await_silent_managers(&ctx, doubt_began).await;
             let was_leader = leads;
             leads = leader_now(&ctx.raft) == Leader::Here;
             let (changed, now) = (ctx.replica.service_changes().take(), Instant::now());
@@ -101,26 +96,6 @@ pub async fn plan_services(ctx: Arc<ManagerContext>, stop: CancellationToken) {
         }
     };
     stop.run_until_cancelled(work).await;
-}
-
-/// Nobody reports the end of a session that a crashed manager had with itself, so its node stays Ready for a moment. A plan from that
-/// time would start tasks that cannot reach the node. Takes and returns the beginning of a doubt that has outlasted the wait.
-async fn await_silent_managers(ctx: &ManagerContext, began: Option<Instant>) -> Option<Instant> {
-    let began = began.unwrap_or_else(Instant::now);
-    while leader_now(&ctx.raft) == Leader::Here && has_unrecorded_silence(ctx) {
-        if began.elapsed() >= MAX_DOUBT {
-            return Some(began);
-        }
-        tokio::time::sleep(DOUBT_POLL).await;
-    }
-    None
-}
-
-fn has_unrecorded_silence(ctx: &ManagerContext) -> bool {
-    let status = ctx.raft.status();
-    let silent = status.voters.iter().filter(|(id, _)| !status.just_heard.contains(id));
-    let mut nodes = silent.filter_map(|(_, member)| member.node.parse().ok());
-    nodes.any(|node| ctx.replica.read(|state| vouches_for_itself(state, &node)))
 }
 
 /// Plans the services that are due at `now`, and drops the schedules of removed services.

@@ -17,6 +17,12 @@ fn on_network(spec: StoredSpec) -> StoredSpec {
 }
 
 impl Cluster {
+    /// The nodes that the task would wait for after this time, and whether they can acknowledge.
+    fn awaited(&self, task: &Task, after_ms: u64) -> Vec<(NodeId, bool)> {
+        let awaited = crate::awaited_dependencies(&self.state, task, self.now_ms + after_ms);
+        awaited.iter().map(|one| (one.node.id, one.manager.is_some())).collect()
+    }
+
     /// `web` is service 1. It shares a network with service 2, which has a volume on another node.
     fn with_database(web: StoredSpec) -> Self {
         let mut cluster = Self::new();
@@ -264,4 +270,26 @@ fn dependency_is_assumed_with_a_secret_or_without_stacks() {
         is_template: false,
     };
     assert!(is_likely_dependency(&StoredSpec { files: [secret].into(), ..web }, &db));
+}
+
+#[test]
+fn new_task_waits_for_the_node_of_its_database_while_that_may_live() {
+    let mut cluster = Cluster::with_database(constrained(replicated(1), "node.hostname == h1"));
+    let database = cluster.node_of(2);
+    cluster.update(1, |spec| spec.mode = ServiceMode::Replicated { replicas: 2 });
+    cluster.lead();
+    let [old, new] = [1, 2].map(|slot| cluster.live(1).into_iter().find(|task| task.slot == slot).unwrap());
+    assert_eq!(cluster.awaited(&old, 0), []);
+    assert_eq!(cluster.awaited(&new, 0), [(id(database), true)]);
+    assert_eq!(cluster.awaited(&new, 10_000), [], "a slow node must not stop all deploys");
+    let message = String::new();
+    cluster.ask(Command::SetNodeStatus {
+        node: id(database),
+        state: NodeState::Unknown,
+        message,
+        session: None,
+    });
+    assert_eq!(cluster.awaited(&new, 10_000), [(id(database), false)]);
+    cluster.lose(database);
+    assert_eq!(cluster.awaited(&new, 0), []);
 }

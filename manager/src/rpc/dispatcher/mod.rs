@@ -1,5 +1,6 @@
 //! Accepts worker sessions and serves them from this manager's own copy of the state.
 
+mod admission;
 mod incarnation;
 mod leave;
 mod node_problem;

@@ -3,13 +3,14 @@
 //! A node reports the complete list of objects whose record is out of date. While one command is being written, further reports only
 //! replace the list. So the changes of many containers that start together share a few entries of the log.
 
+use super::admission;
 use crate::rpc::ManagerContext;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::{
-    EndpointId, Engine, IPV6_DISABLED_LEVEL, MACVLAN_LEVEL, NodeId, NodeTunnel, Readiness, SessionId, TaskId,
-    TaskStatus,
+    EndpointId, Engine, FULL_DISK_LEVEL, IPV6_DISABLED_LEVEL, MACVLAN_LEVEL, NodeId, NodeTunnel, Readiness,
+    SessionId, TaskId, TaskState, TaskStatus,
 };
 use swarm_proto::v1;
 use swarm_state::{
@@ -23,11 +24,21 @@ use tokio::time::timeout;
 const RETRY: Duration = Duration::from_secs(1);
 /// The pause while the cluster's feature level is too low.
 const WAIT_FOR_LEVEL: Duration = Duration::from_secs(5);
+/// The pause while a task may not take requests.
+const WAIT_FOR_ADMISSION: Duration = Duration::from_millis(100);
 
 /// Something that a node reports.
 pub trait Report: Clone + Send + Sync + 'static {
     /// The next command. `None` if the records match the report.
     fn next(&self, state: &State, node: NodeId) -> Option<Command>;
+
+    /// The tasks that it calls ready for requests.
+    fn ready_tasks(&self, _state: &State) -> BTreeSet<TaskId> {
+        BTreeSet::new()
+    }
+
+    /// Makes it say that these tasks are still starting.
+    fn hold_back(&mut self, _state: &State, _tasks: &BTreeSet<TaskId>) {}
 }
 
 /// The reports of one kind in one session.
@@ -70,7 +81,7 @@ async fn write<R: Report>(ctx: Arc<ManagerContext>, node: NodeId, mut latest: wa
     while latest.changed().await.is_ok() {
         loop {
             let reported = latest.borrow_and_update().clone();
-            let pause = match write_next(&ctx, node, &reported).await {
+            let pause = match write_next(&ctx, node, reported).await {
                 Progress::UpToDate => break,
                 Progress::Written => continue,
                 Progress::RetryAfter(pause) => pause,
@@ -91,9 +102,18 @@ enum Progress {
     RetryAfter(Duration),
 }
 
-async fn write_next<R: Report>(ctx: &ManagerContext, node: NodeId, reported: &R) -> Progress {
+async fn write_next<R: Report>(ctx: &ManagerContext, node: NodeId, mut reported: R) -> Progress {
+    let ready = ctx.replica.read(|state| reported.ready_tasks(state));
+    let held_back = admission::held_back(ctx, &ready).await;
+    ctx.replica.read(|state| reported.hold_back(state, &held_back));
     let (command, level) = ctx.replica.read(|state| (reported.next(state, node), state.feature_level()));
-    let Some(command) = command else { return Progress::UpToDate };
+    let Some(command) = command else {
+        return if held_back.is_empty() {
+            Progress::UpToDate
+        } else {
+            Progress::RetryAfter(WAIT_FOR_ADMISSION)
+        };
+    };
     if command.level() > level {
         return Progress::RetryAfter(WAIT_FOR_LEVEL);
     }
@@ -142,6 +162,19 @@ impl Report for ReportedReadiness {
         let has_changes = !endpoints.is_empty() || !ipv6_disabled.is_empty();
         has_changes.then_some(Command::SetReadiness(SetReadiness { node, endpoints, ipv6_disabled }))
     }
+
+    fn ready_tasks(&self, state: &State) -> BTreeSet<TaskId> {
+        let ready = self.endpoints.iter().filter(|(_, readiness)| readiness.is_ready());
+        ready.filter_map(|(id, _)| task_of(state, id)).collect()
+    }
+
+    fn hold_back(&mut self, state: &State, tasks: &BTreeSet<TaskId>) {
+        self.endpoints.retain(|(id, _)| task_of(state, id).is_none_or(|task| !tasks.contains(&task)));
+    }
+}
+
+fn task_of(state: &State, endpoint: &EndpointId) -> Option<TaskId> {
+    Some(state.task_with(state.endpoint(endpoint)?)?.id)
 }
 
 #[derive(Clone)]
@@ -164,6 +197,16 @@ impl Report for ReportedTasks {
         let tasks: Vec<_> = self.0.iter().filter_map(outdated).take(MAX_TASKS_PER_COMMAND).collect();
         (!tasks.is_empty()).then_some(Command::ReportTasks(ReportTasks { node, tasks }))
     }
+
+    fn ready_tasks(&self, _state: &State) -> BTreeSet<TaskId> {
+        self.0.iter().filter(|(_, status)| status.state == TaskState::Running).map(|(id, _)| *id).collect()
+    }
+
+    fn hold_back(&mut self, _state: &State, tasks: &BTreeSet<TaskId>) {
+        for (_, status) in self.0.iter_mut().filter(|(id, _)| tasks.contains(id)) {
+            status.state = TaskState::Starting;
+        }
+    }
 }
 
 /// The engine on which a node takes tasks; `None` if it takes none.
@@ -178,6 +221,9 @@ impl Report for ReportedEngine {
         let Self { session, mut engine } = self.clone();
         let is_current = state.session(&node).is_some_and(|current| current.id == session);
         let recorded = &state.node(&node)?.engine;
+        if let Some(engine) = &mut engine {
+            engine.is_disk_full &= state.feature_level() >= FULL_DISK_LEVEL;
+        }
         // The rest of the report does not wait for the level that config-only networks need.
         let without_networks =
             engine.clone().map(|engine| Engine { config_networks: BTreeSet::new(), ..engine });
