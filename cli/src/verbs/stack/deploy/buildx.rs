@@ -49,7 +49,9 @@ impl Buildx {
         &self,
         launches: impl Fn(&str) -> Vec<Launch>,
     ) -> Result<BTreeMap<String, LocalImage>, CliError> {
-        if self.output(&["buildx", "version"]).await.is_none() {
+        // A buildx without this flag allows everything. Without buildx, Docker prints its own help.
+        let knows_allow = self.output(&["buildx", "bake", "--help"]).await.is_some_and(|help| help.contains("--allow"));
+        if !knows_allow && self.output(&["buildx", "version"]).await.is_none() {
             return Err(CliError::Failed("building images requires Docker's buildx plugin".into())
                 .with_help(INSTALL_HELP));
         }
@@ -57,8 +59,7 @@ impl Buildx {
         let mut command = self.docker.command();
         // With attestations, the containerd image store would get a new image from every build.
         command.args(["buildx", "bake", "--provenance=false", "--sbom=false"]);
-        // A buildx without this flag allows everything.
-        if self.output(&["buildx", "bake", "--help"]).await.is_some_and(|help| help.contains("--allow")) {
+        if knows_allow {
             command.args(self.bake.allowed().map(|privilege| format!("--allow={privilege}")));
         }
         let ran = self.run_with_definition(command.stdout(io::stderr())).await;
