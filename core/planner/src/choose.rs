@@ -15,7 +15,7 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{Node, NodeId, NodeState, Revision, SlotId, StoredSpec, Task, volume_name};
-use swarm_services::describe_host_access;
+use swarm_services::{data_left_behind, describe_host_access};
 
 /// How long new tasks avoid a node on which a task of the service has kept failing.
 const AVOID_MS: u64 = 5 * 60_000;
@@ -42,10 +42,17 @@ pub struct Choice<'a> {
 /// The nested groups to which a node belongs. If tasks are spread over region and then zone, they are `[[eu], [eu, a]]`.
 pub type Groups = Vec<Vec<String>>;
 
+/// The worse one comes last.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Impairment {
+    DiskFull,
+    CutOff,
+}
+
 /// Nodes of the same groups are compared by these fields, in this order. The lowest one gets the task.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct NodeRank {
-    is_impaired: bool,
+    impairment: Option<Impairment>,
     has_failures: bool,
     tasks_of_service: u32,
     all_tasks: usize,
@@ -154,13 +161,15 @@ impl<'v, 'a> Candidates<'v, 'a> {
     }
 
     fn is_avoided(&self, node: NodeId) -> bool {
-        self.failing.contains(&node) || self.is_impaired(node)
+        self.failing.contains(&node) || self.impairment(node).is_some()
     }
 
-    fn is_impaired(&self, node: NodeId) -> bool {
-        let Some(node) = self.view.state.node(&node) else { return false };
-        (self.needs_data_path && node.is_cut_off)
-            || node.engine.as_ref().is_some_and(|engine| engine.is_disk_full)
+    fn impairment(&self, node: NodeId) -> Option<Impairment> {
+        let node = self.view.state.node(&node)?;
+        if self.needs_data_path && node.is_cut_off {
+            return Some(Impairment::CutOff);
+        }
+        node.engine.as_ref()?.is_disk_full.then_some(Impairment::DiskFull)
     }
 
     pub fn place(&mut self, spec: &StoredSpec, node: &Node, replaces: &[&Task]) {
@@ -256,10 +265,14 @@ impl<'v, 'a> Candidates<'v, 'a> {
     }
 
     /// True if the new task should run on the old task's node: that causes no extra downtime, and spreads the service as well as moving
-    /// to `best` would. If only one of the two nodes is impaired, the other gets the task.
+    /// to `best` would. The less impaired node gets the task, but a full disk is no reason to leave data behind.
     fn should_stay(&self, request: &Request<'_, 'a>, old: &Choice<'a>, best: &Node) -> bool {
-        if self.is_impaired(old.node.id) != self.is_impaired(best.id) {
-            return self.is_impaired(best.id);
+        let has_data = |task: &&Task| !data_left_behind(self.view.service, task).is_empty();
+        let counts =
+            |kind: &Impairment| *kind == Impairment::CutOff || !request.replaces.iter().any(has_data);
+        let [here, there] = [old.node, best].map(|node| self.impairment(node.id));
+        if here.filter(counts) != there {
+            return here.filter(counts) < there;
         }
         if old.needs_their_room && !request.stops_first {
             return false;
@@ -296,7 +309,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
         let best_of_each = ranking.suitable.iter().filter_map(|(groups, nodes)| {
             let best = *nodes.first()?;
             let tasks_in_groups: Vec<usize> = groups.iter().map(|group| ranking.tasks_in(group)).collect();
-            Some((best.is_impaired, best.has_failures, tasks_in_groups, best))
+            Some((best.impairment, best.has_failures, tasks_in_groups, best))
         });
         let (.., best) = best_of_each.min()?;
         self.view.state.node(&best.node)
@@ -347,7 +360,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
     fn rank(&self, node: NodeId) -> NodeRank {
         let leaving = self.leaving.get(&node).copied().unwrap_or_default();
         NodeRank {
-            is_impaired: self.is_impaired(node),
+            impairment: self.impairment(node),
             has_failures: self.failing.contains(&node),
             tasks_of_service: self.loads.tasks_of_service(node).saturating_sub(leaving),
             all_tasks: self.loads.all_tasks(node),

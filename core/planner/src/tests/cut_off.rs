@@ -18,6 +18,13 @@ fn set_cut_off(cluster: &mut Cluster, n: u64, is_cut_off: bool) {
     cluster.settle();
 }
 
+fn fill_disk(cluster: &mut Cluster, node: NodeId) {
+    let engine = cluster.state.node(&node).unwrap().engine.clone().unwrap();
+    let session = cluster.state.session(&node).unwrap().id;
+    let engine = Some(Engine { is_disk_full: true, ..engine });
+    cluster.ask(Command::NoteEngine(NoteEngine { node, session, engine }));
+}
+
 fn tasks_on_h1(cluster: &Cluster) -> usize {
     cluster.live(1).iter().filter(|task| task.node == id(1)).count()
 }
@@ -71,11 +78,24 @@ fn update_stays_with_its_volume_on_a_cut_off_node() {
 fn only_movable_tasks_avoid_a_full_disk() {
     for (spec, expected) in [(replicated(5), 0), (constrained(replicated(2), "node.hostname == h1"), 2)] {
         let mut cluster = Cluster::new();
-        let engine = cluster.state.node(&id(1)).unwrap().engine.clone().unwrap();
-        let engine = Some(Engine { is_disk_full: true, ..engine });
-        cluster.ask(Command::NoteEngine(NoteEngine { node: id(1), session: id(1), engine }));
+        fill_disk(&mut cluster, id(1));
         cluster.create(1, spec);
         cluster.settle();
         assert_eq!(tasks_on_h1(&cluster), expected);
+    }
+}
+
+#[test]
+fn update_leaves_a_full_disk_unless_the_task_has_data_there() {
+    let bind = r#"{"ContainerSpec":{"Mounts":[{"Type":"bind","Source":"/srv","Target":"/srv"}]}}"#;
+    for (template, stays) in [(bind, true), ("{}", false)] {
+        let mut cluster = Cluster::new();
+        cluster.create(1, StoredSpec { template: template.into(), ..replicated(1) });
+        cluster.settle();
+        let node = cluster.live(1)[0].node;
+        fill_disk(&mut cluster, node);
+        cluster.update(1, |spec| spec.template = "new".into());
+        cluster.settle();
+        assert_eq!(cluster.live(1)[0].node == node, stays);
     }
 }
