@@ -74,6 +74,11 @@ pub struct HookFailure {
 }
 
 impl Gates {
+    /// True if a restore has stopped the service, and no hook has run on the restored data yet.
+    pub fn is_unmigrated(&self) -> bool {
+        self.interrupted.is_some_and(|stopped| self.awaiting_hook.contains(&stopped))
+    }
+
     pub fn is_unused(&self) -> bool {
         *self == Self::default()
     }

@@ -7,6 +7,7 @@ use crate::backups::*;
 use swarm_model::{
     Backup, BackupProblem, BackupSubject, BackupSuccess, KeyText, Repository, SavedVolume, VolumeRestore,
 };
+use swarm_state::ReleasePart;
 use swarm_state::{BackupChange, RestoreStep};
 
 const HOUR_MS: u64 = 60 * MINUTE_MS;
@@ -206,10 +207,39 @@ fn restored_and_not_migrated() -> Cluster {
 #[test]
 fn rollback_during_a_restore_migrates() {
     let mut cluster = restored_and_not_migrated();
-    cluster.deploy_as(staged("v0"), swarm_state::ReleasePart { is_rollback: true, ..Default::default() });
+    cluster.deploy_as(staged("v0"), ReleasePart { is_rollback: true, ..Default::default() });
     assert_eq!(cluster.images(), "");
     assert_eq!(cluster.pass_hook(), 1);
     assert_eq!(cluster.images(), "v0 v0 v0");
+}
+
+#[test]
+fn rollback_skips_the_hook_only_after_it_has_failed_on_the_restored_data() {
+    for (has_new_version, runs) in [(true, 1), (false, 0)] {
+        let mut cluster = restored_and_not_migrated();
+        if has_new_version {
+            cluster.deploy(staged("v2"));
+        }
+        cluster.run_for(MINUTE_MS);
+        cluster.end_step(1);
+        cluster.deploy_as(staged("v0"), ReleasePart { is_rollback: true, ..Default::default() });
+        assert_eq!((cluster.pass_hook(), cluster.images().as_str()), (runs, "v0 v0 v0"));
+    }
+}
+
+#[test]
+fn restored_service_returns_while_its_next_version_is_held() {
+    let mut cluster = restored_and_not_migrated();
+    cluster.deploy_as(staged("v2"), ReleasePart { holds_start: true, ..Default::default() });
+    assert_eq!((cluster.pass_hook(), cluster.images().as_str()), (1, "v1 v1 v1"));
+}
+
+#[test]
+fn version_without_a_hook_lets_no_older_one_start_on_restored_data() {
+    let mut cluster = restored_and_not_migrated();
+    cluster.deploy(StoredSpec { hook_steps: 0, ..staged("v2") });
+    cluster.run_for(MINUTE_MS);
+    assert_eq!(cluster.images(), "v2 v2 v2");
 }
 
 fn deployed_during_restore() -> Cluster {

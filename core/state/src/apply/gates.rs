@@ -1,6 +1,7 @@
 //! Rules for the gates of a service: which containers have to pass them, and which tasks may start meanwhile.
 
 use super::Step;
+use super::backups::interruption;
 use super::version::IN_PROGRESS;
 use crate::{Refusal, ReleasePart, Reply, State};
 use alloc::collections::BTreeSet;
@@ -27,20 +28,18 @@ pub fn follow_spec(state: &State, before: &Service, service: &mut Service, inten
     let container = service.container();
     let is_new = intent != Intent::Rollback && !is_in_use(state, before, container);
     let is_retry = intent != Intent::Change && service.hook_failure().is_some();
-    // A container whose hook has failed on the restored data does not come back.
-    if is_new && service.gates.interrupted == Some(before.container()) && before.hook_failure().is_some() {
-        service.gates.interrupted = None;
-    }
-    let migrates_back = intent == Intent::Rollback && has_unmigrated_data(before);
-    let comes_back = service.gates.interrupted.is_some();
+    service.gates.interrupted = interruption::carried_over(before, is_new);
+    let is_unmigrated = service.gates.is_unmigrated();
+    let keeps_waiting = intent == Intent::Rollback
+        && service.gates.interrupted.is_some()
+        && !interruption::has_migration_failed(state, before);
+    let comes_back = service.gates.interrupted.is_some() && (!is_unmigrated || service.spec.hook_steps > 0);
     let has_stable_task =
         || comes_back || state.tasks_of(&before.id).any(|task| is_stable_server(before, task));
     let Service { spec, gates, .. } = service;
-    if spec.hook_steps == 0 {
-        pass_hook(gates, container);
-    } else if is_new || migrates_back {
+    if spec.hook_steps > 0 && (is_new || (keeps_waiting && is_unmigrated)) {
         gates.awaiting_hook.insert(container);
-    } else if intent == Intent::Rollback {
+    } else if spec.hook_steps == 0 || intent == Intent::Rollback {
         gates.awaiting_hook.remove(&container);
     }
     if spec.canaries == 0 || intent == Intent::Rollback || (is_new && !has_stable_task()) {
@@ -48,7 +47,7 @@ pub fn follow_spec(state: &State, before: &Service, service: &mut Service, inten
     } else if is_new {
         gates.awaiting_promotion.insert(container);
     }
-    if is_new || (intent != Intent::Change && !migrates_back) {
+    if is_new || (intent != Intent::Change && !keeps_waiting) {
         gates.prerequisites.clear();
     }
     if let Some(hook) = gates.hook.as_mut().filter(|_| is_new || is_retry) {
@@ -56,16 +55,10 @@ pub fn follow_spec(state: &State, before: &Service, service: &mut Service, inten
     }
 }
 
-/// Restored data needs the steps of whichever version starts on it. Once they have failed, a rollback without them is the way out.
-fn has_unmigrated_data(service: &Service) -> bool {
-    let gates = &service.gates;
-    service.hook_failure().is_none()
-        && gates.interrupted.is_some_and(|stopped| gates.awaiting_hook.contains(&stopped))
-}
-
-/// The steps of a later container also migrate the data for the one that a restore has stopped.
+/// The steps of a later container also migrate the data for the one that a restore has stopped. A held start stays held.
 pub fn pass_hook(gates: &mut Gates, container: Revision) {
     gates.awaiting_hook.retain(|waiting| *waiting != container && Some(*waiting) != gates.interrupted);
+    gates.awaiting_hook.extend(gates.is_start_held.then_some(container));
 }
 
 /// Holds the start of a container, or lets it start. Call this after [`follow_spec`].
@@ -77,8 +70,10 @@ pub fn follow_hold(state: &State, before: &Service, service: &mut Service, part:
     service.gates.is_start_held = part.holds_start && has_not_run;
     if service.gates.is_start_held {
         service.gates.awaiting_hook.insert(container);
-    } else if skips_hook || (before.gates.is_start_held && service.has_run_steps()) {
+    } else if skips_hook {
         pass_hook(&mut service.gates, container);
+    } else if before.gates.is_start_held && service.has_run_steps() {
+        service.gates.awaiting_hook.remove(&container);
     }
 }
 

@@ -31,9 +31,7 @@ pub fn advance(step: &mut Step<'_>, advance: &AdvanceHook) -> Result<Reply, Refu
             Some(start(step, &before, hook, job))
         }
         HookChange::Succeed => {
-            if !service.gates.is_start_held {
-                gates::pass_hook(&mut service.gates, before.container());
-            }
+            gates::pass_hook(&mut service.gates, before.container());
             before.current_hook().map(|hook| HookRun { state: HookState::Succeeded, ..hook.clone() })
         }
         HookChange::Fail { failure, node } => {

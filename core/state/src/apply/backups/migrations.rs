@@ -1,8 +1,9 @@
 //! Makes migrations run again after a restore, once the services that they need are up.
 
+use super::interruption;
 use crate::apply::{Step, task};
 use alloc::vec::Vec;
-use swarm_model::{BACKUPS_LEVEL, HookState, Service, Slot, Task, TaskId, VolumeRestore};
+use swarm_model::{BACKUPS_LEVEL, HookState, Revision, Service, Slot, Task, TaskId, VolumeRestore};
 
 pub fn repeat(step: &mut Step<'_>, restore: &VolumeRestore) {
     let users = step.state.restore_users(restore);
@@ -11,6 +12,11 @@ pub fn repeat(step: &mut Step<'_>, restore: &VolumeRestore) {
     for migration in migrations.repeated {
         let mut service = interrupted(step, migration, &users);
         set_hook_due(&mut service, migration.spec.hook_steps > 0);
+        // A deploy may have replaced the container since its tasks were stopped.
+        service
+            .gates
+            .awaiting_hook
+            .extend(service.gates.interrupted.filter(|earlier| has_steps(migration, *earlier)));
         stopped.push(service);
     }
     stopped.extend(migrations.dependents.iter().map(|service| interrupted(step, service, &[])));
@@ -22,6 +28,12 @@ pub fn repeat(step: &mut Step<'_>, restore: &VolumeRestore) {
     freed.into_iter().for_each(|service| step.state.put_service(service, &mut step.events));
 }
 
+fn has_steps(service: &Service, container: Revision) -> bool {
+    service
+        .versions()
+        .any(|(version, spec)| service.container_of(version) == container && spec.hook_steps > 0)
+}
+
 fn with_prerequisites(step: &Step<'_>, before: &Service, users: &[&Service]) -> Service {
     let mut service = before.clone();
     service.gates.prerequisites.extend(step.state.prerequisites(before, users));
@@ -30,9 +42,7 @@ fn with_prerequisites(step: &Step<'_>, before: &Service, users: &[&Service]) -> 
 
 fn interrupted(step: &Step<'_>, before: &Service, users: &[&Service]) -> Service {
     let mut service = with_prerequisites(step, before, users);
-    if service.is_good && !service.is_gated() && !service.spec.mode.is_job() {
-        service.gates.interrupted = Some(service.container());
-    }
+    interruption::begin(&mut service);
     service
 }
 
@@ -87,8 +97,7 @@ pub fn end_wait(step: &mut Step<'_>, task: &Task) {
     let has_started = !service.gates.prerequisites.is_empty()
         && task.status.has_had_container()
         && container == service.container();
-    let is_back =
-        service.gates.interrupted.is_some() && task.is_running() && service.gates.has_passed(container);
+    let is_back = interruption::is_ended_by(service, task);
     if has_started || is_back {
         let mut service = service.clone();
         if has_started {

@@ -1,5 +1,6 @@
 //! Records the settings of backups, and how each attempt has ended. The list of backups is in the repository, not here.
 
+pub mod interruption;
 pub mod migrations;
 pub mod restore;
 

@@ -135,6 +135,14 @@ fn stop_users(step: &mut Step<'_>, record: &VolumeRestore) {
     let users = record.volumes.keys().flat_map(|name| step.state.volume_users(record.node, name));
     let users: Vec<TaskId> = users.map(|task| task.id).collect();
     users.into_iter().for_each(|id| task::stop_one(step, id));
+    let is_stopped =
+        |user: &&Service| !step.state.tasks_of(&user.id).any(|task| task.is_live() && !task.is_held);
+    let stopped: Vec<Service> =
+        step.state.restore_users(record).into_iter().filter(is_stopped).cloned().collect();
+    for mut service in stopped {
+        super::interruption::begin(&mut service);
+        step.state.put_service(service, &mut step.events);
+    }
 }
 
 fn finish(step: &mut Step<'_>, record: &VolumeRestore) {
