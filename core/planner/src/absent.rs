@@ -16,16 +16,19 @@ pub struct AbsentNodes<'a> {
     in_grace: Vec<&'a Node>,
     /// The services that the running tasks may depend on, and that new tasks could not reach, with their nodes.
     closed_off: Vec<(&'a Service, &'a Node)>,
+    is_any_closed_off: bool,
 }
 
 impl<'a> AbsentNodes<'a> {
     pub fn of(view: &ServiceView<'a>) -> Self {
         let in_grace = view.state.nodes().filter(|node| is_in_grace(node, view.now_ms)).collect();
-        let alive = view.state.nodes().filter(|node| is_closed_off(view.state, node, view.now_ms));
+        let mut alive =
+            view.state.nodes().filter(|node| is_closed_off(view.state, node, view.now_ms)).peekable();
+        let is_any_closed_off = alive.peek().is_some();
         let with_services =
             |node| closed_off_services(view, node).into_iter().map(move |service| (service, node));
         let closed_off = alive.flat_map(with_services).collect();
-        Self { in_grace, closed_off }
+        Self { in_grace, closed_off, is_any_closed_off }
     }
 
     /// Fails if a new task would take requests from the running ones, without reaching everything that they reach. This lasts beyond
@@ -47,7 +50,7 @@ impl<'a> AbsentNodes<'a> {
 
     /// Fails if the task was placed as the daemon went away, and now waits for its return.
     pub fn check_admission(&self, view: &ServiceView<'_>, new: &Task) -> Result<(), Blocked> {
-        if self.closed_off.is_empty() {
+        if !self.is_any_closed_off {
             return Ok(());
         }
         let awaited = awaited_dependencies(view.state, new, view.now_ms);

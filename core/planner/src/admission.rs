@@ -3,7 +3,8 @@
 //! A daemon can die between the plan that places a task and the assignment that tells of it. `absent` comes too late for that task.
 
 use crate::absent::{is_closed_off, is_likely_dependency};
-use crate::lost::is_task_lost;
+use crate::lost::{is_daemon_away, is_task_lost};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use swarm_model::{CRASH_GRACE_LEVEL, Node, NodeId, NodeState, Service, Task};
 use swarm_state::State;
@@ -12,12 +13,14 @@ use swarm_state::State;
 const ACKNOWLEDGE_WITHIN_MS: u64 = 10_000;
 /// A daemon may have died this long before its node got its current state.
 const UNNOTICED_MS: u64 = 60_000;
+/// Bounds the acknowledgments for one service. In a larger one, a single node gets few of the calls.
+const MAX_TASKS: usize = 16;
 
-/// A service that the task probably needs, and the only node on which it runs.
+/// A service that the task probably needs, and a node on which it runs.
 pub struct Dependency<'a> {
     pub service: &'a Service,
     pub node: &'a Node,
-    /// The manager that gets the node's acknowledgments. `None` while its daemon is away.
+    /// The manager that gets the node's acknowledgments. `None` while it has no session.
     pub manager: Option<NodeId>,
 }
 
@@ -32,7 +35,7 @@ pub fn awaited_dependencies<'a>(state: &'a State, task: &Task, now_ms: u64) -> V
     state
         .services()
         .filter(|service| service.id != own.id)
-        .filter_map(|service| on_one_other_node(state, service, task, now_ms))
+        .flat_map(|service| on_other_nodes(state, service, task, now_ms))
         .filter(|found| may_be_unaware(found, endpoint.created_ms, now_ms))
         .filter(|found| is_likely_dependency(&own.spec, &found.service.spec))
         .collect()
@@ -47,22 +50,35 @@ fn running<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = &
     state.tasks_of(&service.id).filter(move |task| is_server && task.wanted && task.is_running())
 }
 
-fn on_one_other_node<'a>(
+fn on_other_nodes<'a>(
     state: &'a State,
     service: &'a Service,
     caller: &Task,
     now_ms: u64,
+) -> impl Iterator<Item = Dependency<'a>> {
+    let callable = running(state, service).take(MAX_TASKS).filter(|task| state.share_network(task, caller));
+    let mut ids: BTreeSet<NodeId> = callable.map(|task| task.node).collect();
+    let is_only_node = ids.len() == 1;
+    ids.remove(&caller.node);
+    let nodes =
+        ids.into_iter().filter_map(|id| state.node(&id)).filter(|node| node.features >= CRASH_GRACE_LEVEL);
+    // Callers avoid a node without a daemon if they have a choice. They do not notice one that has only lost its managers.
+    let called = nodes.filter(move |node| is_only_node || !is_daemon_away(node));
+    called.filter_map(move |node| unless_lost(state, service, node, now_ms))
+}
+
+fn unless_lost<'a>(
+    state: &State,
+    service: &'a Service,
+    node: &'a Node,
+    now_ms: u64,
 ) -> Option<Dependency<'a>> {
-    let mut tasks = running(state, service);
-    let first =
-        tasks.next().filter(|first| first.node != caller.node && state.share_network(first, caller))?;
-    let node = state.node(&first.node).filter(|node| node.features >= CRASH_GRACE_LEVEL)?;
     let manager = match node.status.state {
         _ if is_closed_off(state, node, now_ms) => None,
         NodeState::Ready => Some(state.session(&node.id)?.manager),
         _ => return None,
     };
-    tasks.all(|task| task.node == node.id).then_some(Dependency { service, node, manager })
+    Some(Dependency { service, node, manager })
 }
 
 fn may_be_unaware(dependency: &Dependency<'_>, created_ms: u64, now_ms: u64) -> bool {

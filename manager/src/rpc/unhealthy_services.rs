@@ -8,7 +8,8 @@ use swarm_health::{
     ClusterFinding, RestartedTask, ServiceFacts, ServiceTrouble, service_down, waiting_canaries_note,
 };
 use swarm_model::{
-    FailureReason, Service, ServiceMode, ServiceUpdate, SlotResult, Task, TaskState, TaskStatus, is_step_job,
+    FailureReason, Service, ServiceMode, ServiceUpdate, Severity, SlotResult, Task, TaskState, TaskStatus,
+    is_step_job,
 };
 use swarm_planner::backups::missing_prerequisite;
 use swarm_planner::{
@@ -52,8 +53,9 @@ pub fn unexplained_outages(state: &State, known: &[ClusterFinding], now_ms: u64)
     if state.is_scheduling_paused() {
         return Vec::new();
     }
+    let broken = || known.iter().filter(|one| one.finding.severity == Severity::Broken);
     let is_explained =
-        |service: &Service| known.iter().any(|one| one.finding.object == service.spec.name.as_str());
+        |service: &Service| broken().any(|one| one.finding.object == service.spec.name.as_str());
     let describe = |service: &Service| {
         let waits = waiting(state, service, now_ms);
         service_down(service.spec.name.as_str(), waits.first().map(|wait| wait.reason.as_str())).into()
@@ -200,15 +202,15 @@ fn has_recovered_early(task: &Task, now_ms: u64) -> bool {
 }
 
 fn unplaced(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrouble> {
-    let is_placed = |task: &&Task| {
+    let is_up = |task: &&Task| {
         task.is_live()
-            && !task.is_held
+            && task.is_running()
             && task.version == service.version
             && !is_task_lost(state, task, now_ms)
     };
     // Most services have all their tasks, so the planner is skipped for them.
     if let ServiceMode::Replicated { replicas } = service.spec.mode
-        && state.tasks_of(&service.id).filter(is_placed).count() >= replicas as usize
+        && state.tasks_of(&service.id).filter(is_up).count() >= replicas as usize
     {
         return None;
     }

@@ -293,3 +293,17 @@ fn new_task_waits_for_the_node_of_its_database_while_that_may_live() {
     cluster.lose(database);
     assert_eq!(cluster.awaited(&new, 0), []);
 }
+
+#[test]
+fn new_task_waits_for_a_node_with_one_of_several_replicas_until_callers_avoid_it() {
+    let mut cluster = Cluster::with_database(constrained(replicated(1), "node.hostname == h1"));
+    cluster.create(3, on_network(spec("api", ServiceMode::Global)));
+    cluster.settle();
+    let silent = if cluster.node_of(2) == 2 { 3 } else { 2 };
+    cluster.update(1, |spec| spec.mode = ServiceMode::Replicated { replicas: 2 });
+    cluster.lead();
+    let new = cluster.live(1).into_iter().find(|task| task.slot == 2).unwrap();
+    assert!(cluster.awaited(&new, 0).contains(&(id(silent), true)));
+    cluster.ask(Command::AnnounceStop(AnnounceStop { node: id(silent), session: id(silent) }));
+    assert!(cluster.awaited(&new, 0).iter().all(|(node, _)| *node != id(silent)));
+}
