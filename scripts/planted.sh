@@ -51,10 +51,13 @@ finds() {
   local where=(--workspace --test "$program")
   [ "$program" != planner ] || where=(-p swarm-planner --lib)
   [ "$program" != simulation ] || where=(-p swarm-planner --test simulation)
+  # The simulation of releases is much slower, and would run on after the other has found the bug.
+  local skip=()
+  [ "$program" != simulation ] || skip=(--skip of_releases)
   echo "$* cargo test ${where[*]} $test"
   [ "$program" != chaos ] || cargo_in build --workspace --bins || return 2
   cargo_in test --no-run "${where[@]}" || return 2
-  (cd "$source" && env "$@" cargo test --locked "${where[@]}" "$test" -- --nocapture) >"$log" 2>&1 && return 1
+  (cd "$source" && env "$@" cargo test --locked "${where[@]}" "$test" -- --nocapture "${skip[@]}") >"$log" 2>&1 && return 1
   grep -m 3 -E "$words" "$log" && return 0
   echo "the test failed with another message than $words; its output is in $log"
   grep -m 1 -A 10 'panicked at' "$log"
