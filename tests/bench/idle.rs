@@ -2,7 +2,7 @@
 
 use crate::cpu;
 use crate::interrupt::wait;
-use crate::memory::resident;
+use crate::memory::{anonymous, resident};
 use crate::peers::docker_name;
 use crate::report::Row;
 use crate::rig::Rig;
@@ -26,6 +26,8 @@ const WARM_UP: Duration = Duration::from_secs(15);
 struct Usage {
     /// The name of each process, and its resident memory in MB.
     memory: Vec<(String, f64)>,
+    /// The part that is not mapped from files, of all processes together.
+    data_mb: f64,
     /// Their CPU time so far, in ms.
     work: f64,
     /// Bytes sent and received on eth0 so far.
@@ -43,6 +45,7 @@ pub fn rows(rig: &Rig) -> Result<Vec<Row>> {
         wait(QUIET)?;
         let after = [usage(&host.space)?, usage(&peer.space)?];
         rows.push(memory(role, &after));
+        rows.push(data(role, &after));
         rows.push(rate(role, &before, &after));
     }
     Ok(rows)
@@ -85,6 +88,12 @@ fn memory(role: &str, [ours, theirs]: &[Usage; 2]) -> Row {
     )
 }
 
+fn data(role: &str, [ours, theirs]: &[Usage; 2]) -> Row {
+    let shown = |usage: &Usage| format!("{} MB", short(usage.data_mb));
+    let row = Row::new(&format!("Idle {role}: the same without program files"), shown(ours));
+    row.beside(docker_name(), shown(theirs), ours.data_mb / theirs.data_mb)
+}
+
 fn rate(role: &str, before: &[Usage; 2], after: &[Usage; 2]) -> Row {
     let cpu = |side: usize| share(before[side].work, after[side].work, QUIET);
     let bytes = |side: usize| (after[side].traffic - before[side].traffic) / QUIET.as_secs_f64();
@@ -110,13 +119,15 @@ impl Usage {
 
 /// Finds the processes by name, because a daemon may have adopted the helpers of its predecessor.
 fn usage(space: &Space) -> Result<Usage> {
-    let mut usage = Usage { memory: Vec::new(), work: 0.0, traffic: Space::in_net(&space.net(), traffic)? };
+    let mut usage =
+        Usage { memory: Vec::new(), data_mb: 0.0, work: 0.0, traffic: Space::in_net(&space.net(), traffic)? };
     let mut list = Command::new("pgrep");
     list.args(["--ns", &space.pid().to_string(), "--nslist", "pid", "swarmd|dockerd|containerd"]);
     for pid in run(list, COMMAND_LIMIT)?.ok()?.lines() {
         let pid = pid.parse()?;
         let name = fs::read_to_string(format!("/proc/{pid}/comm"))?;
         usage.memory.push((name.trim().to_owned(), resident(pid)?));
+        usage.data_mb += anonymous(pid)?;
         usage.work += cpu::of(pid)?;
     }
     Ok(usage)

@@ -8,6 +8,11 @@ pub fn resident(pid: i32) -> Result<f64> {
     field(pid, "VmRSS:")
 }
 
+/// The part of it that the kernel cannot read again from a file, in MB.
+pub fn anonymous(pid: i32) -> Result<f64> {
+    field(pid, "RssAnon:")
+}
+
 /// The most resident memory of a process since [`forget_peak`], in MB.
 pub fn peak(pid: i32) -> Result<f64> {
     field(pid, "VmHWM:")
