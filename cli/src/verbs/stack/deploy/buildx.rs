@@ -50,7 +50,8 @@ impl Buildx {
         launches: impl Fn(&str) -> Vec<Launch>,
     ) -> Result<BTreeMap<String, LocalImage>, CliError> {
         // A buildx without this flag allows everything. Without buildx, Docker prints its own help.
-        let knows_allow = self.output(&["buildx", "bake", "--help"]).await.is_some_and(|help| help.contains("--allow"));
+        let knows_allow =
+            self.output(&["buildx", "bake", "--help"]).await.is_some_and(|help| help.contains("--allow"));
         if !knows_allow && self.output(&["buildx", "version"]).await.is_none() {
             return Err(CliError::Failed("building images requires Docker's buildx plugin".into())
                 .with_help(INSTALL_HELP));
