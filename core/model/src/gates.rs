@@ -39,6 +39,9 @@ pub struct Gates {
     /// beside its canaries, and to roll back to. Since `BACKUPS_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub interrupted: Option<Revision>,
+    /// True from a restore until a hook has run on its data. Even a rollback runs one then. Since `BACKUPS_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_unmigrated: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,11 +77,6 @@ pub struct HookFailure {
 }
 
 impl Gates {
-    /// True if a restore has stopped the service, and no hook has run on the restored data yet.
-    pub fn is_unmigrated(&self) -> bool {
-        self.interrupted.is_some_and(|stopped| self.awaiting_hook.contains(&stopped))
-    }
-
     pub fn is_unused(&self) -> bool {
         *self == Self::default()
     }

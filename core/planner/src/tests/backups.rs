@@ -191,10 +191,51 @@ fn staged(image: &str) -> StoredSpec {
 }
 
 fn restored_and_not_migrated() -> Cluster {
-    let mut cluster = Cluster::serving(staged("v1"));
-    let first = cluster.live(1).into_iter().find(|task| task.slot == 1).unwrap();
-    let wish = RestoreWish { node: Some(first.node), ..wish() };
+    restored(Cluster::serving(staged("v1")), false)
+}
+
+fn with_failed_migration() -> Cluster {
+    let mut cluster = Cluster::serving(hooked("v0"));
+    cluster.deploy(hooked("v1"));
+    cluster.pass_hook();
+    let mut cluster = restored(cluster, false);
+    cluster.run_for(MINUTE_MS);
+    cluster.end_step(1);
+    cluster
+}
+
+#[test]
+fn rollback_of_one_service_migrates_restored_data() {
+    let mut cluster = with_failed_migration();
+    cluster.change(1, ServiceChange::Back);
+    assert_eq!((cluster.pass_hook(), cluster.images().as_str()), (1, "v0"));
+}
+
+#[test]
+fn restore_without_migrations_is_the_way_out_if_every_hook_fails() {
+    for attempt in ["service rollback", "stack rollback", "deploy"] {
+        let mut cluster = with_failed_migration();
+        match attempt {
+            "service rollback" => cluster.change(1, ServiceChange::Back),
+            _ => cluster.deploy_as(
+                hooked("v2"),
+                ReleasePart { is_rollback: attempt != "deploy", ..Default::default() },
+            ),
+        };
+        cluster.run_for(MINUTE_MS);
+        cluster.end_step(1);
+        assert_eq!(cluster.images(), "");
+        let mut cluster = restored(cluster, true);
+        assert_eq!(cluster.pass_hook(), 0);
+        assert!(cluster.live(1).iter().any(|task| task.is_running()), "{attempt}");
+    }
+}
+
+fn restored(mut cluster: Cluster, skips_migrations: bool) -> Cluster {
+    let first = cluster.state.volumes_named("data").find(|volume| volume.slot == 1).unwrap();
+    let wish = RestoreWish { id: id(cluster.now_ms), node: Some(first.node), ..wish() };
     let record = plan_restore(&cluster.state, &[cluster.backup(1, &[("data", 1)])], wish).unwrap();
+    let record = swarm_model::VolumeRestore { skips_migrations, ..record };
     cluster.accept(BackupChange::BeginRestore(record.clone()));
     for step in [RestoreStep::StopTasks, RestoreStep::Install { kept: BTreeMap::new() }, RestoreStep::Finish]
     {
@@ -214,8 +255,8 @@ fn rollback_during_a_restore_migrates() {
 }
 
 #[test]
-fn rollback_skips_the_hook_only_after_it_has_failed_on_the_restored_data() {
-    for (has_new_version, runs) in [(true, 1), (false, 0)] {
+fn rollback_migrates_after_a_hook_has_failed_on_the_restored_data() {
+    for has_new_version in [true, false] {
         let mut cluster = restored_and_not_migrated();
         if has_new_version {
             cluster.deploy(staged("v2"));
@@ -223,7 +264,7 @@ fn rollback_skips_the_hook_only_after_it_has_failed_on_the_restored_data() {
         cluster.run_for(MINUTE_MS);
         cluster.end_step(1);
         cluster.deploy_as(staged("v0"), ReleasePart { is_rollback: true, ..Default::default() });
-        assert_eq!((cluster.pass_hook(), cluster.images().as_str()), (runs, "v0 v0 v0"));
+        assert_eq!((cluster.pass_hook(), cluster.images().as_str()), (1, "v0 v0 v0"));
     }
 }
 

@@ -28,16 +28,16 @@ pub fn follow_spec(state: &State, before: &Service, service: &mut Service, inten
     let container = service.container();
     let is_new = intent != Intent::Rollback && !is_in_use(state, before, container);
     let is_retry = intent != Intent::Change && service.hook_failure().is_some();
-    service.gates.interrupted = interruption::carried_over(before, is_new);
-    let is_unmigrated = service.gates.is_unmigrated();
+    interruption::carry_over(before, service);
+    let is_unmigrated = service.gates.is_unmigrated;
     let keeps_waiting = intent == Intent::Rollback
-        && service.gates.interrupted.is_some()
-        && !interruption::has_migration_failed(state, before);
+        && (is_unmigrated || before.gates.interrupted.is_some())
+        && !interruption::has_failing_prerequisite(state, before);
     let comes_back = service.gates.interrupted.is_some() && (!is_unmigrated || service.spec.hook_steps > 0);
     let has_stable_task =
         || comes_back || state.tasks_of(&before.id).any(|task| is_stable_server(before, task));
     let Service { spec, gates, .. } = service;
-    if spec.hook_steps > 0 && (is_new || (keeps_waiting && is_unmigrated)) {
+    if spec.hook_steps > 0 && (is_new || (intent == Intent::Rollback && is_unmigrated)) {
         gates.awaiting_hook.insert(container);
     } else if spec.hook_steps == 0 || intent == Intent::Rollback {
         gates.awaiting_hook.remove(&container);
@@ -55,9 +55,19 @@ pub fn follow_spec(state: &State, before: &Service, service: &mut Service, inten
     }
 }
 
+/// Call this for a single service that returns to an earlier version.
+pub fn follow_rollback(before: &Service, service: &mut Service) {
+    interruption::carry_over(before, service);
+    if service.gates.is_unmigrated && service.spec.hook_steps > 0 {
+        let container = service.container();
+        service.gates.awaiting_hook.insert(container);
+    }
+}
+
 /// The steps of a later container also migrate the data for the one that a restore has stopped. A held start stays held.
 pub fn pass_hook(gates: &mut Gates, container: Revision) {
     gates.awaiting_hook.retain(|waiting| *waiting != container && Some(*waiting) != gates.interrupted);
+    gates.is_unmigrated = false;
     gates.awaiting_hook.extend(gates.is_start_held.then_some(container));
 }
 
@@ -66,7 +76,9 @@ pub fn follow_hold(state: &State, before: &Service, service: &mut Service, part:
     let container = service.container();
     let has_not_run = before.gates.awaiting_hook.contains(&container) || !is_in_use(state, before, container);
     // A service without replicas is prepared without its hook, which then runs when it is scaled up.
-    let skips_hook = part.skips_hook && (!before.gates.is_start_held || before.has_run_steps());
+    let skips_hook = part.skips_hook
+        && !(part.is_rollback && service.gates.is_unmigrated)
+        && (!before.gates.is_start_held || before.has_run_steps());
     service.gates.is_start_held = part.holds_start && has_not_run;
     if service.gates.is_start_held {
         service.gates.awaiting_hook.insert(container);

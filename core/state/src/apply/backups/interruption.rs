@@ -1,7 +1,7 @@
 //! Decides how long a service remembers the container that a restore has stopped (`Gates::interrupted`).
 
 use crate::State;
-use swarm_model::{Revision, Service, ServiceMode, SlotResult, Task};
+use swarm_model::{Service, ServiceMode, SlotResult, Task};
 
 pub fn begin(service: &mut Service) {
     let serves = !service.spec.mode.is_job() && service.spec.mode != ServiceMode::Replicated { replicas: 0 };
@@ -10,14 +10,15 @@ pub fn begin(service: &mut Service) {
     }
 }
 
-/// The container to remember with the next spec. One whose hook has failed on the restored data does not come back.
-pub fn carried_over(before: &Service, is_new_container: bool) -> Option<Revision> {
-    let stopped = before.gates.interrupted?;
-    let is_over = match stopped == before.container() {
-        true => is_new_container && before.hook_failure().is_some(),
-        false => before.is_good,
+/// Forgets what a new spec makes obsolete. A container whose hook has failed on the restored data does not come back.
+pub fn carry_over(before: &Service, service: &mut Service) {
+    // A version without a hook has become stable on that data.
+    service.gates.is_unmigrated &= !before.is_good || before.awaits_hook();
+    let is_over = match before.gates.interrupted == Some(before.container()) {
+        true => service.container() != before.container() && before.hook_failure().is_some(),
+        false => before.is_good && !before.awaits_hook(),
     };
-    (!is_over).then_some(stopped)
+    service.gates.interrupted.take_if(|_| is_over);
 }
 
 /// True if the task shows that the service is back, or that the container fails on the restored data. While its hook is due, a
@@ -26,15 +27,13 @@ pub fn is_ended_by(service: &Service, task: &Task) -> bool {
     let Some(stopped) = service.gates.interrupted else { return false };
     let container = service.container_of(task.version);
     let has_result = task.is_running() || (container == stopped && task.status.failures > 0);
-    has_result && service.gates.has_passed(container) && !service.gates.is_unmigrated()
+    has_result && service.gates.has_passed(container) && !service.gates.is_unmigrated
 }
 
-/// A rollback waits for the migration of restored data, unless that has failed: then it is the way out. The hook of a new version says
-/// nothing about the earlier ones.
-pub fn has_migration_failed(state: &State, service: &Service) -> bool {
-    let has_run_before = service.gates.interrupted == Some(service.container()) || service.is_restoring();
+/// A rollback does not wait for such a service, because it changes no job and could never end.
+pub fn has_failing_prerequisite(state: &State, service: &Service) -> bool {
     let mut awaited = service.gates.prerequisites.iter().filter_map(|name| state.service_named(name));
-    (has_run_before && service.hook_failure().is_some()) || awaited.any(|other| is_failing(state, other))
+    awaited.any(|other| is_failing(state, other))
 }
 
 fn is_failing(state: &State, service: &Service) -> bool {

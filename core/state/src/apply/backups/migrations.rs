@@ -49,14 +49,25 @@ fn interrupted(step: &Step<'_>, before: &Service, users: &[&Service]) -> Service
 /// Frees a service that the failed migration of an earlier restore keeps down. Only a restore closes the gates of a stable version.
 fn without_waits(before: &Service) -> Option<Service> {
     let waits = before.hook_failure().is_some() || !before.gates.prerequisites.is_empty();
-    let mut service = (before.is_good && waits && !before.spec.mode.is_job()).then(|| before.clone())?;
+    let is_rollback = before.update.as_ref().is_some_and(|update| update.phase.is_rollback());
+    let has_run_before = before.is_good || is_rollback || before.is_restoring();
+    let is_freed = (has_run_before && waits) || before.gates.is_unmigrated;
+    let mut service = (is_freed && !before.spec.mode.is_job()).then(|| before.clone())?;
     service.gates.prerequisites.clear();
-    set_hook_due(&mut service, false);
+    service.gates.is_unmigrated = false;
+    // The slots of a paused rollout run the stable version.
+    if let Some(stable) = before.stable_version() {
+        service.gates.awaiting_hook.remove(&before.container_of(stable));
+    }
+    if has_run_before {
+        set_hook_due(&mut service, false);
+    }
     Some(service)
 }
 
 fn set_hook_due(service: &mut Service, is_due: bool) {
     let container = service.container();
+    service.gates.is_unmigrated = is_due;
     service.gates.awaiting_hook.remove(&container);
     service.gates.awaiting_hook.extend((is_due || service.gates.is_start_held).then_some(container));
     if let Some(hook) = &mut service.gates.hook {
