@@ -17,6 +17,7 @@ const RESERVE_BYTES: u64 = 10 << 30;
 const RESERVE_BYTES_PERCENT: u64 = 15;
 const RESERVE_INODES: u64 = 200_000;
 const RESERVE_INODES_PERCENT: u64 = 10;
+const FULL_BYTES: u64 = 100_000_000;
 
 /// An engine uses the containerd at this socket if it exists. Otherwise it starts its own, with a root below `data-root`.
 const SYSTEM_CONTAINERD: &str = "/run/containerd/containerd.sock";
@@ -57,9 +58,9 @@ impl EngineDisk {
         self.room() < 100
     }
 
-    /// True if less than a hundredth of the reserve is left, which is at most about 100 MB.
+    /// True if another image would hardly fit.
     pub fn is_full(&self) -> bool {
-        self.room() == 0
+        self.available_bytes < FULL_BYTES || self.room() == 0
     }
 
     /// The free bytes or inodes, whichever are scarcer, in percent of their reserve.
