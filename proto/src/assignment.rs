@@ -34,6 +34,7 @@ impl From<&model::Peer> for v1::Peer {
             hostname: peer.hostname.clone(),
             data_path_addr: peer.data_path_addr.to_string(),
             is_drained: peer.is_drained,
+            is_absent: peer.is_absent,
             answers_checks: peer.answers_checks,
         }
     }
@@ -48,6 +49,7 @@ impl TryFrom<v1::Peer> for model::Peer {
             hostname: peer.hostname,
             data_path_addr: parse("data_path_addr", &peer.data_path_addr, IP)?,
             is_drained: peer.is_drained,
+            is_absent: peer.is_absent,
             answers_checks: peer.answers_checks,
         })
     }

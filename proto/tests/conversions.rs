@@ -224,13 +224,14 @@ fn manager_peer() -> impl Strategy<Value = ManagerPeer> {
     (id(), socket()).prop_map(|(node, addr)| ManagerPeer { node, addr })
 }
 fn peer() -> impl Strategy<Value = Peer> {
-    (id(), text(), any::<(IpAddr, bool, bool)>()).prop_map(
-        |(node, hostname, (data_path_addr, is_drained, answers_checks))| Peer {
+    (id(), text(), any::<(IpAddr, bool, bool, bool)>()).prop_map(
+        |(node, hostname, (data_path_addr, is_drained, answers_checks, is_absent))| Peer {
             node,
             hostname,
             data_path_addr,
             is_drained,
             answers_checks,
+            is_absent,
         },
     )
 }

@@ -168,6 +168,7 @@ pub fn peers() -> Vec<v1::Peer> {
         hostname: hostname.into(),
         data_path_addr: format!("198.51.100.{octet}"),
         is_drained: false,
+        is_absent: false,
         answers_checks: false,
     };
     vec![peer(OWN, "n1", 1), peer(WEB, "n10", 10)]

@@ -101,6 +101,9 @@ pub struct Peer {
     /// The node answers when others check the data path to it. Since `DATA_PATH_LEVEL`.
     #[serde(default)]
     pub answers_checks: bool,
+    /// See [`crate::Node::is_absent`].
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_absent: bool,
 }
 
 /// The port for gossip, with both UDP and TCP.

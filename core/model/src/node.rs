@@ -87,6 +87,11 @@ impl Node {
         self.availability == Availability::Drain
     }
 
+    /// True while it keeps its tasks without a session. It cannot answer containers that have started since, even if it still gossips.
+    pub fn is_absent(&self) -> bool {
+        self.announced_stop && self.status.state != NodeState::Ready
+    }
+
     /// True if it is a voter, according to the record.
     pub fn votes(&self) -> bool {
         self.manager.as_ref().is_some_and(|manager| manager.member == MemberState::Voter)

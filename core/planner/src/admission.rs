@@ -62,7 +62,7 @@ fn on_other_nodes<'a>(
     ids.remove(&caller.node);
     let nodes =
         ids.into_iter().filter_map(|id| state.node(&id)).filter(|node| node.features >= CRASH_GRACE_LEVEL);
-    // Callers avoid a node without a daemon if they have a choice. They do not notice one that has only lost its managers.
+    // Callers that have a choice avoid a node once its grace has begun.
     let called = nodes.filter(move |node| is_only_node || !is_daemon_away(node));
     called.filter_map(move |node| unless_lost(state, service, node, now_ms))
 }

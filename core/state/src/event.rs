@@ -16,7 +16,7 @@ pub enum Event {
     /// A node's record has changed, or the node has renewed its certificate for a new root CA. If the change concerns workers,
     /// there is another event for it too.
     NodeChanged(NodeId),
-    /// A node's host name, data-path address or drained state, or whether it answers checks. Concerns the nodes that share a
+    /// A node's host name, data-path address, or whether it is drained, is absent or answers checks. Concerns the nodes that share a
     /// network with it.
     PeerChanged(NodeId),
     /// The incarnation of a node. Concerns the nodes that share an encrypted network with it.

@@ -56,6 +56,7 @@ impl State {
             old.hostname != node.hostname
                 || self.vtep(old) != self.vtep(&node)
                 || old.is_drained() != node.is_drained()
+                || old.is_absent() != node.is_absent()
                 || (old.features >= DATA_PATH_LEVEL) != (node.features >= DATA_PATH_LEVEL)
         });
         let incarnation_changed = before.is_some_and(|old| old.incarnation != node.incarnation);

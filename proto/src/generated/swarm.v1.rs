@@ -4099,6 +4099,9 @@ pub struct Peer {
     /// the node answers when others check the data path to it; since feature level 8
     #[prost(bool, tag = "61")]
     pub answers_checks: bool,
+    /// it keeps its tasks without a session, so others get new connections; since feature level 12
+    #[prost(bool, tag = "62")]
+    pub is_absent: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PublishedPort {

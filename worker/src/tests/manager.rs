@@ -167,6 +167,7 @@ impl MockManager {
             hostname: "far".into(),
             data_path_addr: "192.0.2.77".parse().unwrap(),
             is_drained: false,
+            is_absent: false,
             answers_checks: false,
         };
         let endpoint = Endpoint {

@@ -180,7 +180,13 @@ impl Zone {
     /// Draining does not change which endpoints are listed, so zones do not track it.
     fn standing(&self, at: &NamedAddress) -> Standing {
         let readiness = self.endpoints.get(&at.endpoint).map(|one| one.readiness).unwrap_or_default();
-        Standing { node: at.node, readiness, is_drained: false, is_encrypted: self.is_encrypted }
+        Standing {
+            node: at.node,
+            readiness,
+            is_drained: false,
+            is_absent: false,
+            is_encrypted: self.is_encrypted,
+        }
     }
 
     /// Appends the qualified names of an address: the alias of a virtual IP, or the first name of an endpoint.

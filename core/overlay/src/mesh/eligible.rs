@@ -9,6 +9,8 @@ pub struct Standing {
     pub node: NodeId,
     pub readiness: Readiness,
     pub is_drained: bool,
+    /// The managers miss its node. That counts like a doubt of gossip.
+    pub is_absent: bool,
     /// The endpoint is on a network that uses IPsec.
     pub is_encrypted: bool,
 }
@@ -26,15 +28,17 @@ pub(crate) struct Rank {
 impl Standing {
     pub fn of(endpoint: &Endpoint, assigned: &NodeAssignment) -> Self {
         let is_drained = assigned.peers.get(&endpoint.node).is_some_and(|peer| peer.is_drained);
+        let is_absent = assigned.peers.get(&endpoint.node).is_some_and(|peer| peer.is_absent);
         let is_encrypted =
             assigned.networks.get(&endpoint.network).is_some_and(|network| assigned.uses_esp(network));
-        Self { node: endpoint.node, readiness: endpoint.readiness, is_drained, is_encrypted }
+        Self { node: endpoint.node, readiness: endpoint.readiness, is_drained, is_absent, is_encrypted }
     }
 
     /// The strongest reason that applies on the endpoint's network.
     pub(super) fn avoidance(&self, avoided: &AvoidedNodes) -> Option<Avoidance> {
         let applies = |reason: &Avoidance| !self.is_encrypted || *reason != Avoidance::Unreachable;
-        avoided.get(&self.node)?.iter().copied().filter(applies).max()
+        let observed = avoided.get(&self.node).into_iter().flatten().copied().filter(applies);
+        observed.chain(self.is_absent.then_some(Avoidance::Doubted)).max()
     }
 
     pub(crate) fn rank(&self, avoided: &AvoidedNodes) -> Rank {
@@ -101,10 +105,23 @@ mod tests {
         let mut avoided = AvoidedNodes::new();
         for (&(readiness, avoidance), number) in endpoints.iter().zip(1u8..) {
             let node = NodeId::from_random([number; 16]);
-            all.push((Standing { node, readiness, is_drained: false, is_encrypted: false }, number));
+            all.push((
+                Standing { node, readiness, is_drained: false, is_absent: false, is_encrypted: false },
+                number,
+            ));
             avoided.extend(avoidance.map(|reason| (node, [reason].into())));
         }
         choose(&all, &avoided)
+    }
+
+    #[test]
+    fn absent_node_gets_no_new_connections_but_keeps_its_flows_and_names() {
+        let node = NodeId::from_random([1; 16]);
+        let present =
+            Standing { node, readiness: Ready, is_drained: false, is_absent: false, is_encrypted: false };
+        let chosen =
+            choose(&[(present, 1), (Standing { is_absent: true, ..present }, 2)], &AvoidedNodes::new());
+        assert_eq!(chosen, Eligible { new: [1].into(), kept: [1, 2].into(), listed: [1, 2].into() });
     }
 
     #[test]
@@ -123,7 +140,8 @@ mod tests {
     #[test]
     fn vxlan_fault_does_not_count_on_an_encrypted_network() {
         let node = NodeId::from_random([1; 16]);
-        let standing = Standing { node, readiness: Ready, is_drained: false, is_encrypted: true };
+        let standing =
+            Standing { node, readiness: Ready, is_drained: false, is_absent: false, is_encrypted: true };
         let avoided = AvoidedNodes::from([(node, [Doubted, Unreachable].into())]);
         assert_eq!(standing.avoidance(&avoided), Some(Doubted));
     }

@@ -120,6 +120,7 @@ mod tests {
                 node: node(number),
                 readiness: *readiness,
                 is_drained: false,
+                is_absent: false,
                 is_encrypted: false,
             },
             address: SocketAddrV4::new(Ipv4Addr::LOCALHOST, number.into()),

@@ -24,9 +24,17 @@ fn world() -> World {
     for number in 1..=3u8 {
         let data_path_addr = IpAddr::from([192, 0, 2, number]);
         let (node, hostname) = (id(1, number), format!("h{number}"));
-        assigned
-            .peers
-            .insert(node, Peer { node, hostname, data_path_addr, is_drained: false, answers_checks: false });
+        assigned.peers.insert(
+            node,
+            Peer {
+                node,
+                hostname,
+                data_path_addr,
+                is_drained: false,
+                is_absent: false,
+                answers_checks: false,
+            },
+        );
     }
     for (number, name) in [(0u8, "ingress"), (1, "plain"), (2, "inner")] {
         let mut spec = NetworkSpec {

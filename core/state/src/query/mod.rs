@@ -173,6 +173,7 @@ impl State {
             hostname: node.hostname.clone(),
             data_path_addr: self.vtep(node),
             is_drained: node.is_drained(),
+            is_absent: node.is_absent(),
             // A node answers checks only if the manager of its session has sent it this field. Managers of an older release do not
             // send it, so the cluster's level counts too.
             answers_checks: node.features.min(self.feature_level()) >= DATA_PATH_LEVEL,

@@ -16,6 +16,7 @@ fn virtual_addresses(endpoints: &[u32]) -> Table {
         node: Id::from_random([1; 16]),
         readiness: Readiness::Ready,
         is_drained: false,
+        is_absent: false,
         is_encrypted: false,
     };
     let service = |(number, count): (u32, &u32)| VirtualService {

@@ -39,6 +39,7 @@ fn cluster() -> Cluster {
             hostname: format!("h{number}"),
             data_path_addr: addr,
             is_drained: false,
+            is_absent: false,
             answers_checks: false,
         };
         assigned.peers.insert(peer.node, peer);

@@ -138,6 +138,7 @@ impl World {
                 hostname: format!("host{number}"),
                 data_path_addr: addr,
                 is_drained: false,
+                is_absent: false,
                 answers_checks: true,
             },
         );

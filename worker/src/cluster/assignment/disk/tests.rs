@@ -221,6 +221,7 @@ async fn changes_are_read_with_the_whole_and_without_secrets() {
         hostname: "other".to_owned(),
         data_path_addr: "192.0.2.2".parse().unwrap(),
         is_drained: false,
+        is_absent: false,
         answers_checks: true,
     };
     let pair = Pair { node: peer.node, incarnation: None, ring: swarm_model::PairRing::default() };
