@@ -1,6 +1,5 @@
 //! Decides how replacements treat a node in its grace. Its containers run, but it cannot start or stop one, or learn of new targets.
 
-use crate::admission::awaited_dependencies;
 use crate::grace::is_watched;
 use crate::lost::{is_daemon_away, is_in_grace};
 use crate::obstacle::{Blocked, Prospect, WaitCause};
@@ -16,7 +15,7 @@ pub struct AbsentNodes<'a> {
     in_grace: Vec<&'a Node>,
     /// The services that the running tasks may depend on, and that new tasks could not reach, with their nodes.
     closed_off: Vec<(&'a Service, &'a Node)>,
-    is_any_closed_off: bool,
+    pub is_any_closed_off: bool,
 }
 
 impl<'a> AbsentNodes<'a> {
@@ -46,16 +45,6 @@ impl<'a> AbsentNodes<'a> {
             .iter()
             .find(is_awaited)
             .map_or(Ok(()), |(service, node)| Err(wait_for_service(service, node)))
-    }
-
-    /// Fails if the task was placed as the daemon went away, and now waits for its return.
-    pub fn check_admission(&self, view: &ServiceView<'_>, new: &Task) -> Result<(), Blocked> {
-        if !self.is_any_closed_off {
-            return Ok(());
-        }
-        let awaited = awaited_dependencies(view.state, new, view.now_ms);
-        let away = awaited.iter().find(|dependency| dependency.manager.is_none());
-        away.map_or(Ok(()), |dependency| Err(wait_for_service(dependency.service, dependency.node)))
     }
 
     /// Fails if a node in its grace would keep sending connections to the task after it has stopped.
@@ -143,7 +132,7 @@ fn absent_node<'a>(view: &ServiceView<'a>, task: &Task) -> Option<&'a Node> {
     view.state.node(&task.node).filter(|node| is_in_grace(node, view.now_ms))
 }
 
-fn wait_for_service(service: &Service, node: &Node) -> Blocked {
+pub fn wait_for_service(service: &Service, node: &Node) -> Blocked {
     let reason = format!(
         "waiting for swarmd on {} to return: new tasks could not reach \"{}\" there; start swarmd, or remove the node",
         node.hostname, service.spec.name

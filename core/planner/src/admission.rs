@@ -2,8 +2,9 @@
 //!
 //! A daemon can die between the plan that places a task and the assignment that tells of it. `absent` comes too late for that task.
 
-use crate::absent::{is_closed_off, is_likely_dependency};
+use crate::absent::{is_closed_off, is_likely_dependency, wait_for_service};
 use crate::lost::{is_daemon_away, is_task_lost};
+use crate::obstacle::Blocked;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use swarm_model::{CRASH_GRACE_LEVEL, Node, NodeId, NodeState, Service, Task};
@@ -39,6 +40,13 @@ pub fn awaited_dependencies<'a>(state: &'a State, task: &Task, now_ms: u64) -> V
         .filter(|found| may_be_unaware(found, endpoint.created_ms, now_ms))
         .filter(|found| is_likely_dependency(&own.spec, &found.service.spec))
         .collect()
+}
+
+/// Fails if the task was placed as a daemon went away, and now waits for its return.
+pub fn check_admission(state: &State, task: &Task, now_ms: u64) -> Result<(), Blocked> {
+    let awaited = awaited_dependencies(state, task, now_ms);
+    let away = awaited.iter().find(|dependency| dependency.manager.is_none());
+    away.map_or(Ok(()), |dependency| Err(wait_for_service(dependency.service, dependency.node)))
 }
 
 fn serving<'a>(state: &'a State, service: &'a Service, now_ms: u64) -> impl Iterator<Item = &'a Task> {

@@ -8,6 +8,7 @@
 //! task; with them, the old task stops once a node is known, and the new one is placed after it has exited.
 
 use crate::absent::{AbsentNodes, check_can_stop};
+use crate::admission::check_admission;
 use crate::budget::{Budget, Stage};
 use crate::classify::{Replacement, SlotTasks, keeps_failing};
 use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting, unavailability};
@@ -90,8 +91,11 @@ impl<'v, 'a> Replacer<'v, 'a> {
             None if keeps_failing(new) && target.slot.tasks.len() == 1 => {
                 self.steps.changes.extend(self.placer.place_elsewhere(target, new));
             }
-            _ if !new.is_running() && new.status.has_running_container() => {
-                self.absent_nodes().check_admission(self.view, new)?;
+            _ if !new.is_running()
+                && new.status.has_running_container()
+                && self.absent_nodes().is_any_closed_off =>
+            {
+                check_admission(self.view.state, new, self.view.now_ms)?;
             }
             _ => {}
         }
