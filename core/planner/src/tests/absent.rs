@@ -295,7 +295,7 @@ fn new_task_waits_for_the_node_of_its_database_while_that_may_live() {
 }
 
 #[test]
-fn new_task_waits_for_a_node_with_one_of_several_replicas_until_callers_avoid_it() {
+fn new_task_waits_for_the_node_of_a_replica_until_callers_avoid_it() {
     let mut cluster = Cluster::with_database(constrained(replicated(1), "node.hostname == h1"));
     cluster.create(3, on_network(spec("api", ServiceMode::Global)));
     cluster.settle();
