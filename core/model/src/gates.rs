@@ -42,6 +42,9 @@ pub struct Gates {
     /// True from a restore until a hook has run on its data. Even a rollback runs one then. Since `BACKUPS_LEVEL`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_unmigrated: bool,
+    /// The containers whose migrations restored data may lack, so that a rollback to one runs its hook. Since `BACKUPS_LEVEL`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub undone_hooks: BTreeSet<Revision>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

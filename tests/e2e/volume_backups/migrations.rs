@@ -74,6 +74,27 @@ mod slow {
     }
 
     #[test]
+    fn rollback_to_a_newer_release_migrates_restored_data() {
+        let release = |word: &str| {
+            let hook = format!("pre_start: [{{command: [sh, -c, 'printf {word}, >>/data/log']}}]");
+            stack(&[("db", &format!("sleep 1d # {word}"), &format!("volumes: [data:/data], {hook}"))])
+        };
+        scenario(Setup::hosts(1), |w| {
+            let host = w.host(1);
+            let _cluster = backed_up(w, &release("old"))?;
+            host.ctl("volume backup shop_data")?.ok()?;
+            deploy(w, &release("new"))?.ok()?;
+            host.ctl("stack rollback shop")?.ok()?;
+            host.ctl("volume restore shop_data")?.ok()?;
+            for number in [2, 1, 2] {
+                host.ctl(&format!("stack rollback shop --to {number}"))?.ok()?;
+                assert_eq!(read_volume(host, "shop_data", "log")?, "old,old,new,");
+            }
+            Ok(())
+        });
+    }
+
+    #[test]
     fn dump_that_is_being_written_is_not_backed_up() {
         let job = "volumes: [data:/data], deploy: {mode: replicated-job, labels: {swarm.schedule: manual}}";
         let text = stack(&[

@@ -1,7 +1,7 @@
 //! Rules for the gates of a service: which containers have to pass them, and which tasks may start meanwhile.
 
 use super::Step;
-use super::backups::interruption;
+use super::backups::{interruption, undone_hooks};
 use super::version::IN_PROGRESS;
 use crate::{Refusal, ReleasePart, Reply, State};
 use alloc::collections::BTreeSet;
@@ -36,8 +36,9 @@ pub fn follow_spec(state: &State, before: &Service, service: &mut Service, inten
     let comes_back = service.gates.interrupted.is_some() && (!is_unmigrated || service.spec.hook_steps > 0);
     let has_stable_task =
         || comes_back || state.tasks_of(&before.id).any(|task| is_stable_server(before, task));
+    let migrates = is_new || (intent == Intent::Rollback && lacks_migrations(state, before, service));
     let Service { spec, gates, .. } = service;
-    if spec.hook_steps > 0 && (is_new || (intent == Intent::Rollback && is_unmigrated)) {
+    if spec.hook_steps > 0 && migrates {
         gates.awaiting_hook.insert(container);
     } else if spec.hook_steps == 0 || intent == Intent::Rollback {
         gates.awaiting_hook.remove(&container);
@@ -56,12 +57,16 @@ pub fn follow_spec(state: &State, before: &Service, service: &mut Service, inten
 }
 
 /// Call this for a single service that returns to an earlier version.
-pub fn follow_rollback(before: &Service, service: &mut Service) {
+pub fn follow_rollback(state: &State, before: &Service, service: &mut Service) {
     interruption::carry_over(before, service);
-    if service.gates.is_unmigrated && service.spec.hook_steps > 0 {
+    if lacks_migrations(state, before, service) && service.spec.hook_steps > 0 {
         let container = service.container();
         service.gates.awaiting_hook.insert(container);
     }
+}
+
+fn lacks_migrations(state: &State, before: &Service, service: &Service) -> bool {
+    service.gates.is_unmigrated || undone_hooks::includes(state, before, &service.spec)
 }
 
 /// The steps of a later container also migrate the data for the one that a restore has stopped. A held start stays held.
@@ -77,7 +82,7 @@ pub fn follow_hold(state: &State, before: &Service, service: &mut Service, part:
     let has_not_run = before.gates.awaiting_hook.contains(&container) || !is_in_use(state, before, container);
     // A service without replicas is prepared without its hook, which then runs when it is scaled up.
     let skips_hook = part.skips_hook
-        && !(part.is_rollback && service.gates.is_unmigrated)
+        && !(part.is_rollback && lacks_migrations(state, before, service))
         && (!before.gates.is_start_held || before.has_run_steps());
     service.gates.is_start_held = part.holds_start && has_not_run;
     if service.gates.is_start_held {

@@ -2,6 +2,7 @@
 //!
 //! Hooks do not change a service's revision, so they never conflict with a client's update.
 
+use super::backups::undone_hooks;
 use super::service::{self, existing};
 use super::{Step, gates, job};
 use crate::limits::MAX_OBJECT_BYTES;
@@ -32,6 +33,7 @@ pub fn advance(step: &mut Step<'_>, advance: &AdvanceHook) -> Result<Reply, Refu
         }
         HookChange::Succeed => {
             gates::pass_hook(&mut service.gates, before.container());
+            undone_hooks::keep_newer(step.state, &mut service);
             before.current_hook().map(|hook| HookRun { state: HookState::Succeeded, ..hook.clone() })
         }
         HookChange::Fail { failure, node } => {

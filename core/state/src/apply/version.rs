@@ -251,7 +251,7 @@ pub fn roll_back(
     service.update =
         (!spec.mode.is_job()).then(|| new_rollout(step, UpdatePhase::RollingBack, message, cause));
     let mut service = Service { previous: None, last_changed: None, spec, ..service };
-    gates::follow_rollback(before, &mut service);
+    gates::follow_rollback(step.state, before, &mut service);
     // A route that the release has just handed over must not keep a failed version running.
     routes::queue(step.state, &mut service, step.state.release_involving(before).map(|_| step.index));
     routes::check_service(step.state, &service)?;

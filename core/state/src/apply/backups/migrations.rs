@@ -1,11 +1,12 @@
 //! Makes migrations run again after a restore, once the services that they need are up.
 
-use super::interruption;
+use super::{interruption, undone_hooks};
 use crate::apply::{Step, task};
 use alloc::vec::Vec;
 use swarm_model::{BACKUPS_LEVEL, HookState, Revision, Service, Slot, Task, TaskId, VolumeRestore};
 
 pub fn repeat(step: &mut Step<'_>, restore: &VolumeRestore) {
+    undone_hooks::note(step, restore);
     let users = step.state.restore_users(restore);
     let migrations = step.state.migrations_after(restore);
     let mut stopped = Vec::new();

@@ -3,6 +3,7 @@
 pub mod interruption;
 pub mod migrations;
 pub mod restore;
+pub mod undone_hooks;
 
 use super::Step;
 use super::volume_move::bounded;
