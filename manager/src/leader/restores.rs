@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::{NodeId, RequestId, VolumeRestore};
-use swarm_planner::backups::after_failed_attempt;
+use swarm_os::now_ms;
+use swarm_planner::backups::{after_failed_attempt, obstacle_to_stop};
 use swarm_proto::stream::broken;
 use swarm_proto::v1;
 use swarm_state::{BackupChange, RestoreStep, State};
@@ -97,6 +98,9 @@ async fn attempt_or_note(ctx: &ManagerContext, record: &VolumeRestore) {
 async fn attempt(ctx: &ManagerContext, record: &VolumeRestore) -> Result<(), Status> {
     let mut node = fetch_backup(ctx, record).await?;
     node.rx.message::<v1::Proceed>().await?.ok_or_else(broken)?;
+    while ctx.replica.read(|state| obstacle_to_stop(state, state.restore(&record.id)?, now_ms())).is_some() {
+        sleep(RECHECK).await;
+    }
     write(ctx, record, RestoreStep::StopTasks).await?;
     tokio::select! {
         exited = await_exits(ctx, record) => exited?,

@@ -1,5 +1,6 @@
 //! Decides when backups are due, which ones to keep, and what a restore does. `docs/development/design/backups.md` has the design.
 
+mod callers;
 mod outcome;
 mod problems;
 mod protected;
@@ -8,6 +9,7 @@ mod retention;
 mod schedule;
 
 pub use crate::prerequisites::missing_prerequisite;
+pub use callers::obstacle_to_stop;
 pub use outcome::{Comeback, after_failed_attempt, comeback};
 pub use problems::{BackupStanding, backup_standings, may_ping};
 pub use protected::{Capture, captures, unprotected_volumes};

@@ -1,5 +1,6 @@
 //! Decides when a restore gives up, and whether the services have come back.
 
+use super::callers::unaware_caller;
 use crate::counts::{count_wanted, finished_slots};
 use crate::obstacle::Prospect;
 use crate::prerequisites::{check_prerequisites, count_up};
@@ -34,7 +35,7 @@ pub enum Comeback {
     Migrating(String),
     Pending(String),
     Failed(String),
-    /// It waits for another service, whose own state says more.
+    /// It waits for a node's daemon, or for another service, whose own state says more.
     Dependent(String),
     Up,
 }
@@ -44,7 +45,7 @@ pub fn comeback(state: &State, service: &Service, now_ms: u64) -> Comeback {
     let name = &service.spec.name;
     let describe = |why: &str| format!("service \"{name}\" is not up: {why}");
     if service.is_scheduled() || count_up(state, service, now_ms) >= count_wanted(state, service, now_ms) {
-        return Comeback::Up;
+        return unaware_caller(state, service, now_ms).map_or(Comeback::Up, Comeback::Dependent);
     }
     if let Some(failure) = service.hook_failure() {
         return Comeback::Failed(format!(

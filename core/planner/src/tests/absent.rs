@@ -41,7 +41,7 @@ impl Cluster {
         cluster
     }
 
-    fn begin_grace(&mut self, n: u64) {
+    pub(super) fn begin_grace(&mut self, n: u64) {
         self.ask(Command::AnnounceStop(AnnounceStop { node: id(n), session: id(n) }));
         self.lose(n);
     }

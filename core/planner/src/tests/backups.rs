@@ -1,5 +1,6 @@
 //! Backups run when they are due, and a restore lets no task see the wrong data.
 
+use super::cut_off::published;
 use super::hooks::{MINUTE_MS, read};
 use super::volumes::with_volume;
 use super::*;
@@ -320,6 +321,40 @@ fn older_hook_runs_only_on_data_from_before_the_newer_one() {
         let record = plan_restore(&cluster.state, &[cluster.backup(at_ms, &[("data", 1)])], wish()).unwrap();
         assert_eq!(cluster.state.migrations_after(&record).repeated.len(), runs);
     }
+}
+
+#[test]
+fn return_to_a_newer_version_migrates_restored_data_once() {
+    for is_of_stack in [false, true] {
+        let mut cluster = Cluster::serving(hooked("v1"));
+        cluster.deploy(hooked("v2"));
+        cluster.pass_hook();
+        cluster.change(1, ServiceChange::Back);
+        let mut cluster = restored(cluster, false);
+        assert_eq!((cluster.pass_hook(), cluster.images().as_str()), (1, "v1"));
+        let rollback = ReleasePart { is_rollback: true, ..Default::default() };
+        for (image, hooks) in [("v2", 1), ("v1", 0), ("v2", 0)] {
+            match is_of_stack {
+                true => cluster.deploy_as(hooked(image), rollback),
+                false => cluster.change(1, ServiceChange::Back),
+            };
+            assert_eq!((cluster.pass_hook(), cluster.images().as_str()), (hooks, image), "{is_of_stack}");
+        }
+    }
+}
+
+#[test]
+fn restore_waits_for_the_daemon_of_a_node_that_forwards_to_it() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, published(constrained(with_volume("db", 1, "data"), "node.hostname == h2")));
+    cluster.settle();
+    let record = plan_restore(&cluster.state, &[cluster.backup(1, &[("data", 1)])], wish()).unwrap();
+    cluster.begin_grace(3);
+    let obstacle = |after_ms| obstacle_to_stop(&cluster.state, &record, cluster.now_ms + after_ms);
+    let service = |after_ms| comeback(&cluster.state, &cluster.service(1), cluster.now_ms + after_ms);
+    assert!(obstacle(MINUTE_MS).unwrap().contains("swarmd on h3"));
+    assert!(matches!(service(MINUTE_MS), Comeback::Dependent(why) if why.contains("swarmd on h3")));
+    assert_eq!((obstacle(3 * MINUTE_MS), service(3 * MINUTE_MS)), (None, Comeback::Up));
 }
 
 #[test]

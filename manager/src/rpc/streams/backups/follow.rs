@@ -1,19 +1,22 @@
 //! Reports the progress of restores to a client, until their services are up.
 
 use super::BackupCall;
+use crate::rpc::acknowledgements::{ACKNOWLEDGE_WITHIN, wait_for_all};
 use crate::rpc::request_id;
 use std::time::Duration;
-use swarm_model::{RestorePhase, VolumeRestore, is_derived_job};
+use swarm_model::{RestorePhase, Service, TaskId, VolumeRestore, is_derived_job};
 use swarm_os::now_ms;
-use swarm_planner::backups::{Comeback, comeback};
+use swarm_planner::backups::{Comeback, comeback, obstacle_to_stop};
 use swarm_proto::v1;
 use swarm_state::State;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 /// How long a client waits for the services, besides their `pre_start` steps.
 const START_DEADLINE: Duration = Duration::from_secs(300);
+/// A node that takes longer to acknowledge is only slow, because a dead daemon would have been noticed.
+const ACKNOWLEDGE_DEADLINE: Duration = Duration::from_secs(30);
 
 pub(super) async fn serve(call: BackupCall<'_>, request: v1::FollowRestores) -> Result<(), Status> {
     await_restores(call, &request.ids).await?;
@@ -24,9 +27,16 @@ pub(super) async fn serve(call: BackupCall<'_>, request: v1::FollowRestores) -> 
             .await;
     }
     let mut since = Instant::now();
+    let mut up_since = Instant::now();
     loop {
-        let text = match call.ctx.replica.read(|state| least_comeback(call, state, &request.services)) {
-            Comeback::Up => return Ok(()),
+        let least = call.ctx.replica.read(|state| least_comeback(call, state, &request.services));
+        if least != Comeback::Up {
+            up_since = Instant::now();
+        }
+        let text = match least {
+            Comeback::Up if up_since.elapsed() > ACKNOWLEDGE_DEADLINE => return Ok(()),
+            Comeback::Up if is_acknowledged(call, &request.services).await => return Ok(()),
+            Comeback::Up => "waiting for all nodes to learn of the new tasks".into(),
             Comeback::Migrating(text) => {
                 since = Instant::now();
                 text
@@ -52,7 +62,8 @@ async fn await_restores(call: BackupCall<'_>, ids: &[String]) -> Result<(), Stat
         let records: Vec<VolumeRestore> = ids.iter().map(find).collect::<Result<_, _>>()?;
         let active = records.iter().find(|record| record.is_active());
         let kept = records.iter().flat_map(|record| record.kept.clone()).collect();
-        let text = active.map(stage).unwrap_or_default();
+        let obstacle = call.ctx.replica.read(|state| obstacle_to_stop(state, active?, now_ms()));
+        let text = obstacle.or_else(|| active.map(stage)).unwrap_or_default();
         call.client.message(&v1::RestoreProgress { text, kept, ..Default::default() }).await?;
         if active.is_none() {
             let failed: Vec<String> =
@@ -97,10 +108,29 @@ fn stage(record: &VolumeRestore) -> String {
 }
 
 fn least_comeback(call: BackupCall<'_>, state: &State, names: &[String]) -> Comeback {
-    let named =
-        state.services().filter(|service| names.iter().any(|name| name == service.spec.name.as_str()));
-    let visible = named.filter(|service| {
-        call.permit.scope().includes(&service.stack) && !is_derived_job(&service.spec.labels)
-    });
-    visible.map(|service| comeback(state, service, now_ms())).min().unwrap_or(Comeback::Up)
+    let services = awaited(call, state, names).into_iter();
+    services.map(|service| comeback(state, service, now_ms())).min().unwrap_or(Comeback::Up)
+}
+
+/// True if every node that may call the services has rules for their current tasks.
+async fn is_acknowledged(call: BackupCall<'_>, names: &[String]) -> bool {
+    let callers = |state: &State| state.nodes_to_acknowledge(&running_tasks(call, state, names));
+    let Some(nodes) = call.ctx.replica.read(callers) else { return false };
+    let wait = wait_for_all(call.ctx, call.ctx.replica.read(State::revision), nodes);
+    matches!(timeout(ACKNOWLEDGE_WITHIN, wait).await, Ok(Ok(())))
+}
+
+fn running_tasks(call: BackupCall<'_>, state: &State, names: &[String]) -> Vec<TaskId> {
+    let tasks = awaited(call, state, names).into_iter().flat_map(|service| state.tasks_of(&service.id));
+    tasks.filter(|task| task.is_running()).map(|task| task.id).collect()
+}
+
+fn awaited<'s>(call: BackupCall<'_>, state: &'s State, names: &[String]) -> Vec<&'s Service> {
+    state
+        .services()
+        .filter(|service| names.iter().any(|name| name == service.spec.name.as_str()))
+        .filter(|service| {
+            call.permit.scope().includes(&service.stack) && !is_derived_job(&service.spec.labels)
+        })
+        .collect()
 }
