@@ -86,6 +86,12 @@ fn build_uses_another_service_and_a_secret_that_stays_local() {
         )?;
 
         let deployed = project.ctl(DEPLOY)?;
+        if engine.major_version()? < 23 {
+            // Its BuildKit has no named contexts.
+            return deployed
+                .refused_naming(&[crate::code::FAILED], &["contexts", "nothing was changed"])
+                .map(drop);
+        }
         ensure!(deployed.code == 0 && !deployed.to_string().contains(SECRET), "{deployed}");
         let container = wait_for_page(host, "shop_web", &SECRET.len().to_string())?;
         wait_for_page(host, "shop_base", "one")?;
