@@ -208,6 +208,8 @@ pub fn session_validity(
         NodeState::Disconnected => SessionValidity::NodeGone,
         _ if current.is_some_and(|current| current.id != session) => SessionValidity::Superseded,
         NodeState::Ready if node.features < features => SessionValidity::RegisterAgain,
+        // The leader may grant a grace just as the node returns. Deploys would wait for its daemon forever.
+        NodeState::Ready if node.announced_stop => SessionValidity::RegisterAgain,
         NodeState::Ready => SessionValidity::Valid,
         NodeState::Pending | NodeState::Unknown | NodeState::Down => SessionValidity::RegisterAgain,
     }
@@ -319,6 +321,8 @@ mod tests {
         assert_eq!(validity(Some(&record(NodeState::Ready)), &newer), SessionValidity::Superseded);
         assert_eq!(validity(Some(&record(NodeState::Disconnected)), &own), SessionValidity::NodeGone);
         assert_eq!(validity(None, &own), SessionValidity::NodeGone);
+        let in_grace = Node { announced_stop: true, ..record(NodeState::Ready) };
+        assert_eq!(validity(Some(&in_grace), &own), SessionValidity::RegisterAgain);
         let newer_than_the_record = session_validity(Some(&record(NodeState::Ready)), Some(&own), own.id, 1);
         assert_eq!(newer_than_the_record, SessionValidity::RegisterAgain);
     }

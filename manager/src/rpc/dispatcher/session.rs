@@ -389,8 +389,10 @@ impl LiveSession {
     /// leader notices the loss in its periodic rounds.
     async fn report_loss(&self, message: &str) {
         let node = self.registration.node;
+        let recorded = self.ctx.replica.read(|state| state.node(&node).map(|record| record.status.state));
+        let is_ready = recorded == Some(NodeState::Ready) && self.validity() != SessionValidity::Superseded;
         // A node that came back at once may continue under the same session ID.
-        if self.validity() != SessionValidity::Valid || self.ctx.replica.sessions().holds(node) {
+        if !is_ready || self.ctx.replica.sessions().holds(node) {
             return;
         }
         let session = Some(self.outbox.session);
