@@ -17,7 +17,7 @@ run_test_for() {
     unsynced-vote) finds crash no_vote_is_lost_by_a_power_cut 'vote [0-9]+ was acknowledged' CRASH_SEED=1 ;;
     disorder) finds chaos cluster_under_faults 'not linearizable|\(I[0-9]+' CHAOS_SEED=1 CHAOS_SECONDS=30 ;;
     stale-read) finds chaos cluster_under_faults 'not linearizable' CHAOS_SEED=1 CHAOS_SECONDS=60 ;;
-    fresh-retry) finds chaos cluster_under_faults 'not linearizable' CHAOS_SEED=1 CHAOS_SECONDS=60 ;;
+    fresh-retry) finds managers thousand_changes 'the change was rejected' ;;
     exclusive-fdb) finds chaos cluster_under_faults '\(I11\)' CHAOS_SEED=1 CHAOS_SECONDS=20 ;;
     stale-backup) finds chaos soak::site 'acknowledged rows are missing' SOAK_MINUTES=3 SOAK_ONLY='Restore None' ;;
     false-success) finds chaos soak::site 'the exit code disagrees' SOAK_MINUTES=1 SOAK_ONLY='Crash None' ;;
