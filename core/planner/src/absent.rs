@@ -140,7 +140,7 @@ pub fn wait_for_service(service: &Service, node: &Node) -> Blocked {
     Blocked::new(WaitCause::Daemon, Prospect::Soon, reason)
 }
 
-fn wait_for(node: &Node, why: &str) -> Blocked {
+pub fn wait_for(node: &Node, why: &str) -> Blocked {
     let reason = format!("waiting up to two minutes for swarmd on {} to return: {why}", node.hostname);
     Blocked::new(WaitCause::Daemon, Prospect::Soon, reason)
 }

@@ -87,7 +87,7 @@ fn build_uses_another_service_and_a_secret_that_stays_local() {
 
         let deployed = project.ctl(DEPLOY)?;
         if engine.major_version()? < 23 {
-            // Its BuildKit has no named contexts.
+            // Docker before 23 does not support `additional_contexts`.
             return deployed
                 .refused_naming(&[crate::code::FAILED], &["contexts", "nothing was changed"])
                 .map(drop);

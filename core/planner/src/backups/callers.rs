@@ -1,6 +1,6 @@
 //! Finds the nodes that a restore has to wait for. Without its daemon, a node keeps calling the stopped tasks, and never the new ones.
 
-use crate::absent::AbsentNodes;
+use crate::absent::{AbsentNodes, wait_for};
 use crate::lost::is_in_grace;
 use crate::slots::ServiceView;
 use alloc::format;
@@ -34,8 +34,6 @@ pub(super) fn unaware_caller(state: &State, service: &Service, now_ms: u64) -> O
         state.tasks_of(&service.id).any(|task| task.is_running() && state.may_call(&node.id, task))
     };
     let node = state.nodes().filter(|node| is_in_grace(node, now_ms)).find(calls)?;
-    Some(format!(
-        "waiting up to two minutes for swarmd on {} to return: that node cannot reach the new tasks of \"{}\"",
-        node.hostname, service.spec.name
-    ))
+    let why = format!("that node cannot reach the new tasks of \"{}\"", service.spec.name);
+    Some(wait_for(node, &why).reason)
 }
