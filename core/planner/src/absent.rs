@@ -67,6 +67,11 @@ pub fn is_closed_off(state: &State, node: &Node, now_ms: u64) -> bool {
     is_in_grace(node, now_ms) || ((is_daemon_away(node) || awaits_probe) && is_watched(state, node))
 }
 
+/// True if the node is Down while its host responds. Its ports, routes and containers keep calling the tasks that it knew last.
+pub fn has_outdated_targets(state: &State, node: &Node) -> bool {
+    node.status.state == NodeState::Down && is_daemon_away(node) && is_watched(state, node)
+}
+
 /// The other services that share a network with this one's running tasks, and run on this node and on none that has a daemon.
 fn closed_off_services<'a>(view: &ServiceView<'a>, node: &Node) -> Vec<&'a Service> {
     let state = view.state;

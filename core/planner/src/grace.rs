@@ -76,9 +76,9 @@ impl HostWatch {
             host.track_outage(node, now.steady_ms);
             host.overdue_ms = awaited_until(node).and_then(|until| now.wall_ms.checked_sub(until));
             let is_doubted = !is_ready(node) || suspects.contains(&node.id);
-            // Other services may wait for a task that has outlasted the grace (`absent`).
-            let is_awaited = || is_daemon_away(node) && state.tasks_on(&node.id).any(|task| task.wanted);
-            let needs_probes = leads && is_doubted && (!is_node_lost(node, now.wall_ms) || is_awaited());
+            // A host without its daemon matters beyond the grace, for as long as it lives (`absent`).
+            let needs_probes =
+                leads && is_doubted && (!is_node_lost(node, now.wall_ms) || is_daemon_away(node));
             host.doubt = needs_probes.then_some(host.doubt.unwrap_or_default());
         }
     }

@@ -1,6 +1,7 @@
 //! Finds the nodes that a restore has to wait for. Without its daemon, a node keeps calling the stopped tasks, and never the new ones.
 
-use crate::absent::{AbsentNodes, wait_for};
+use super::Comeback;
+use crate::absent::{AbsentNodes, has_outdated_targets, wait_for};
 use crate::lost::is_in_grace;
 use crate::slots::ServiceView;
 use alloc::format;
@@ -29,11 +30,17 @@ fn absent_caller(state: &State, service: &Service, now_ms: u64) -> Option<String
 }
 
 /// Why a service whose tasks run again is not back on every node.
-pub(super) fn unaware_caller(state: &State, service: &Service, now_ms: u64) -> Option<String> {
+pub(super) fn unaware_caller(state: &State, service: &Service, now_ms: u64) -> Option<Comeback> {
     let calls = |node: &&Node| {
         state.tasks_of(&service.id).any(|task| task.is_running() && state.may_call(&node.id, task))
     };
-    let node = state.nodes().filter(|node| is_in_grace(node, now_ms)).find(calls)?;
     let why = format!("that node cannot reach the new tasks of \"{}\"", service.spec.name);
-    Some(wait_for(node, &why).reason)
+    if let Some(node) = state.nodes().filter(|node| is_in_grace(node, now_ms)).find(calls) {
+        return Some(Comeback::Dependent(wait_for(node, &why).reason));
+    }
+    let node = state.nodes().filter(|node| has_outdated_targets(state, node)).find(calls)?;
+    Some(Comeback::Failed(format!(
+        "swarmd on {} is not running, and {why}; start swarmd there",
+        node.hostname
+    )))
 }

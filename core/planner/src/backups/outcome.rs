@@ -45,7 +45,7 @@ pub fn comeback(state: &State, service: &Service, now_ms: u64) -> Comeback {
     let name = &service.spec.name;
     let describe = |why: &str| format!("service \"{name}\" is not up: {why}");
     if service.is_scheduled() || count_up(state, service, now_ms) >= count_wanted(state, service, now_ms) {
-        return unaware_caller(state, service, now_ms).map_or(Comeback::Up, Comeback::Dependent);
+        return unaware_caller(state, service, now_ms).unwrap_or(Comeback::Up);
     }
     if let Some(failure) = service.hook_failure() {
         return Comeback::Failed(format!(

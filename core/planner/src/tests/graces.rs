@@ -205,6 +205,17 @@ fn host_that_has_never_responded_is_awaited_for_two_minutes_only() {
 }
 
 #[test]
+fn host_without_tasks_is_probed_beyond_its_grace() {
+    let mut leader = Watcher::new();
+    leader.stop();
+    leader.cluster.lose(2);
+    leader.run(200, true);
+    assert!(leader.is_awaited());
+    leader.run(5, false);
+    assert!(!leader.is_awaited());
+}
+
+#[test]
 fn probes_do_not_fill_the_accept_queue_of_a_frozen_daemon() {
     let mut leader = Watcher::with_stopped_daemon();
     let probes = leader.run(4 * 3_600, true);

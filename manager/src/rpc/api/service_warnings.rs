@@ -9,10 +9,11 @@ use swarm_model::{
     NodeState, PREFER_LOCAL_LABEL, PublishMode, ServiceId, ServiceMode, StoredSpec, TENANT_LEVEL,
     UpdateOrder, volume_name,
 };
+use swarm_planner::has_outdated_targets;
 use swarm_services::TaskTemplate;
 use swarm_state::{NameChange, NameConflict, State};
 
-/// Reasons why the cluster starts no tasks, or avoids a node.
+/// Reasons why the cluster starts no tasks, or leaves a node behind.
 pub fn cluster_warnings(state: &State) -> Vec<String> {
     let no_engine = state.nodes().all(|node| node.engine.is_none()).then_some(
         "no node accepts tasks; a node needs a Docker engine, and a node that joined before services were supported also \
@@ -21,7 +22,19 @@ pub fn cluster_warnings(state: &State) -> Vec<String> {
     let paused = state.is_scheduling_paused().then_some(
         "scheduling is paused; no task is started or replaced until you run `swarmctl update --scheduling resume`",
     );
-    no_engine.into_iter().chain(paused).map(str::to_owned).chain(cut_off_warning(state)).collect()
+    let of_nodes = cut_off_warning(state).into_iter().chain(absent_daemon_warning(state));
+    no_engine.into_iter().chain(paused).map(str::to_owned).chain(of_nodes).collect()
+}
+
+fn absent_daemon_warning(state: &State) -> Option<String> {
+    let absent = state.nodes().filter(|node| has_outdated_targets(state, node));
+    let names = name_some(absent.map(|node| node.hostname.as_str()), 3);
+    if names.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "swarmd is not running on {names}, so the ports, routes and containers there will not reach new tasks; start swarmd there"
+    ))
 }
 
 /// Names the nodes that new tasks avoid.
@@ -153,9 +166,30 @@ fn separate_copies_warning(spec: &StoredSpec) -> Option<String> {
 mod tests {
     use super::*;
     use crate::testing::{apply, node_id, of_level, with_managers};
-    use swarm_model::{Engine, Platform, Resources, SettingsChange};
+    use swarm_model::{CRASH_GRACE_LEVEL, Engine, Platform, Resources, SessionId, SettingsChange};
     use swarm_services::read_service;
-    use swarm_state::{Command, NoteEngine};
+    use swarm_state::{AnnounceStop, Command, NoteEngine};
+
+    fn session() -> SessionId {
+        Id::from_random([1; 16])
+    }
+
+    fn add_engine(state: &mut State) {
+        let engine = Engine {
+            version: "28.5.2".into(),
+            platform: Platform { os: "linux".into(), architecture: "x86_64".into() },
+            resources: Resources::default(),
+            labels: Default::default(),
+            refuses_host_rights: false,
+            config_networks: Default::default(),
+            is_disk_full: false,
+            is_away: false,
+        };
+        apply(
+            state,
+            Command::NoteEngine(NoteEngine { node: node_id(1), session: session(), engine: Some(engine) }),
+        );
+    }
 
     fn warns(replicas: u32, source: &str) -> bool {
         let document = format!(
@@ -176,18 +210,7 @@ mod tests {
     fn setting_that_an_older_node_ignores_gets_a_warning() {
         let warning = |features: u32, swappiness: i8| {
             let mut state = of_level(features, &[(1, features)]);
-            let engine = Engine {
-                version: "28.5.2".into(),
-                platform: Platform { os: "linux".into(), architecture: "x86_64".into() },
-                resources: Resources::default(),
-                labels: Default::default(),
-                refuses_host_rights: false,
-                config_networks: Default::default(),
-                is_disk_full: false,
-                is_away: false,
-            };
-            let (node, session) = (node_id(1), Id::from_random([1; 16]));
-            apply(&mut state, Command::NoteEngine(NoteEngine { node, session, engine: Some(engine) }));
+            add_engine(&mut state);
             let document = format!(
                 r#"{{"TaskTemplate": {{"ContainerSpec": {{"Image": "db"}}, "Resources": {{"MemorySwappiness": {swappiness}}}}}}}"#
             );
@@ -197,6 +220,21 @@ mod tests {
         let older = CONTAINER_OPTIONS_LEVEL - 1;
         assert!(warning(older, 0).unwrap().contains("does not support swap options"));
         assert_eq!([warning(older, -1), warning(CONTAINER_OPTIONS_LEVEL, 0)], [None, None]);
+    }
+
+    #[test]
+    fn node_without_its_daemon_gets_a_warning_until_its_host_fails() {
+        let mut state = of_level(CRASH_GRACE_LEVEL, &[(1, CRASH_GRACE_LEVEL)]);
+        let node = node_id(1);
+        add_engine(&mut state);
+        apply(&mut state, Command::AnnounceStop(AnnounceStop { node, session: session() }));
+        apply(
+            &mut state,
+            Command::SetNodeStatus { node, state: NodeState::Down, message: String::new(), session: None },
+        );
+        assert!(cluster_warnings(&state).concat().starts_with("swarmd is not running on "));
+        apply(&mut state, Command::EndGrace { node, session: session() });
+        assert_eq!(cluster_warnings(&state).concat(), "");
     }
 
     #[test]

@@ -15,8 +15,6 @@ use tonic::Status;
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 /// How long a client waits for the services, besides their `pre_start` steps.
 const START_DEADLINE: Duration = Duration::from_secs(300);
-/// A node that takes longer to acknowledge is only slow, because a dead daemon would have been noticed.
-const ACKNOWLEDGE_DEADLINE: Duration = Duration::from_secs(30);
 
 pub(super) async fn serve(call: BackupCall<'_>, request: v1::FollowRestores) -> Result<(), Status> {
     await_restores(call, &request.ids).await?;
@@ -27,16 +25,9 @@ pub(super) async fn serve(call: BackupCall<'_>, request: v1::FollowRestores) -> 
             .await;
     }
     let mut since = Instant::now();
-    let mut up_since = Instant::now();
     loop {
-        let least = call.ctx.replica.read(|state| least_comeback(call, state, &request.services));
-        if least != Comeback::Up {
-            up_since = Instant::now();
-        }
-        let text = match least {
-            Comeback::Up if up_since.elapsed() > ACKNOWLEDGE_DEADLINE => return Ok(()),
-            Comeback::Up if is_acknowledged(call, &request.services).await => return Ok(()),
-            Comeback::Up => "waiting for all nodes to learn of the new tasks".into(),
+        let text = match confirmed_comeback(call, &request.services).await {
+            Comeback::Up => return Ok(()),
             Comeback::Migrating(text) => {
                 since = Instant::now();
                 text
@@ -105,6 +96,14 @@ fn stage(record: &VolumeRestore) -> String {
             format!("verified; putting {names} in place")
         }
     }
+}
+
+async fn confirmed_comeback(call: BackupCall<'_>, names: &[String]) -> Comeback {
+    let least = call.ctx.replica.read(|state| least_comeback(call, state, names));
+    if least == Comeback::Up && !is_acknowledged(call, names).await {
+        return Comeback::Pending("waiting for all nodes to learn of the new tasks".into());
+    }
+    least
 }
 
 fn least_comeback(call: BackupCall<'_>, state: &State, names: &[String]) -> Comeback {
