@@ -8,8 +8,7 @@ use crate::backups::*;
 use swarm_model::{
     Backup, BackupProblem, BackupSubject, BackupSuccess, KeyText, Repository, SavedVolume, VolumeRestore,
 };
-use swarm_state::ReleasePart;
-use swarm_state::{BackupChange, RestoreStep};
+use swarm_state::{BackupChange, ChangeHistory, HistoryChange, NewRelease, ReleasePart, RestoreStep};
 
 const HOUR_MS: u64 = 60 * MINUTE_MS;
 
@@ -343,6 +342,44 @@ fn return_to_a_newer_version_migrates_restored_data_once() {
     }
 }
 
+/// Deploys the image as the next release of stack `shop`, and returns how many steps have run.
+fn release(cluster: &mut Cluster, image: &str, restores: Option<u32>) -> usize {
+    let change = HistoryChange::Begin(NewRelease {
+        user: String::new(),
+        message: String::new(),
+        restores,
+        changes: Vec::new(),
+        changed: vec!["web".parse().unwrap()],
+        kept: Vec::new(),
+        removed: Vec::new(),
+        orphans: Vec::new(),
+    });
+    let reply = cluster.ask(Command::ChangeHistory(Box::new(ChangeHistory { stack: "shop".into(), change })));
+    let Reply::Release(number) = reply else { panic!("{reply:?}") };
+    let part = ReleasePart { number: Some(number), is_rollback: restores.is_some(), ..Default::default() };
+    cluster.deploy_as(in_shop(hooked(image)), part);
+    cluster.pass_hook()
+}
+
+fn in_shop(mut spec: StoredSpec) -> StoredSpec {
+    alloc::sync::Arc::make_mut(&mut spec.labels).insert(swarm_model::STACK_LABEL.into(), "shop".into());
+    spec
+}
+
+#[test]
+fn version_stays_the_older_one_when_its_release_is_pruned() {
+    let mut cluster = Cluster::serving(in_shop(hooked("v0")));
+    for number in 1..=10 {
+        release(&mut cluster, &format!("v{number}"), None);
+    }
+    assert_eq!(release(&mut cluster, "v1", Some(1)), 0);
+    release(&mut cluster, "v1", None);
+    assert!(cluster.state.history("shop").unwrap().release(1).is_none());
+    let mut cluster = restored(cluster, false);
+    cluster.pass_hook();
+    assert_eq!(release(&mut cluster, "v10", Some(10)), 1);
+}
+
 #[test]
 fn restore_waits_for_the_daemon_of_a_node_that_forwards_to_it() {
     let mut cluster = Cluster::new();
@@ -354,7 +391,10 @@ fn restore_waits_for_the_daemon_of_a_node_that_forwards_to_it() {
     let service = |after_ms| comeback(&cluster.state, &cluster.service(1), cluster.now_ms + after_ms);
     assert!(obstacle(MINUTE_MS).unwrap().contains("swarmd on h3"));
     assert!(matches!(service(MINUTE_MS), Comeback::Dependent(why) if why.contains("swarmd on h3")));
-    assert_eq!((obstacle(3 * MINUTE_MS), service(3 * MINUTE_MS)), (None, Comeback::Up));
+    assert_eq!(obstacle(3 * MINUTE_MS), None);
+    assert!(matches!(service(3 * MINUTE_MS), Comeback::Failed(why) if why.contains("swarmd on h3")));
+    cluster.ask(Command::EndGrace { node: id(3), session: id(3) });
+    assert_eq!(comeback(&cluster.state, &cluster.service(1), cluster.now_ms), Comeback::Up);
 }
 
 #[test]

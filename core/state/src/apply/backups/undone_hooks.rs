@@ -6,7 +6,7 @@ use crate::apply::Step;
 use crate::spec_edits::is_same_program;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use swarm_model::{Revision, Service, StoredSpec, VolumeRestore};
+use swarm_model::{Release, Revision, Service, StoredSpec, VolumeRestore};
 
 /// Call this for a completed restore.
 pub fn note(step: &mut Step<'_>, restore: &VolumeRestore) {
@@ -42,13 +42,35 @@ fn noted(state: &State, before: &Service) -> Option<Service> {
     Some(service)
 }
 
-/// A rollback can give a program a new container, so the first one tells its age.
 fn newer_hooks(state: &State, service: &Service) -> BTreeSet<Revision> {
-    let current = containers(state, service, &service.spec).min();
     known_specs(state, service)
-        .filter(|(_, spec)| spec.hook_steps > 0 && containers(state, service, spec).min() > current)
+        .filter(|(_, spec)| spec.hook_steps > 0 && is_newer(state, service, spec))
         .map(|(container, _)| container)
         .collect()
+}
+
+/// A rollback gives a program a new release, and can give it a new container, so the first ones tell its age.
+fn is_newer(state: &State, service: &Service, program: &StoredSpec) -> bool {
+    match [program, &service.spec].map(|spec| first_release(state, service, spec)) {
+        [Some(other), Some(current)] if other != current => other > current,
+        _ => containers(state, service, program).min() > containers(state, service, &service.spec).min(),
+    }
+}
+
+/// It may have left the history since a rollback returned to it.
+fn first_release(state: &State, service: &Service, program: &StoredSpec) -> Option<u32> {
+    let has_program = |release: &&Release| {
+        release.services.get(&service.spec.name).is_some_and(|then| is_same_program(&then.spec, program))
+    };
+    releases(state, service)
+        .filter(has_program)
+        .map(|release| release.restores.unwrap_or(release.number))
+        .min()
+}
+
+fn releases<'s>(state: &'s State, service: &Service) -> impl Iterator<Item = &'s Release> {
+    let history = service.stack.as_deref().and_then(|stack| state.history(stack));
+    history.into_iter().flat_map(|history| &history.releases).map(AsRef::as_ref)
 }
 
 fn containers<'s>(
@@ -65,9 +87,7 @@ fn known_specs<'s>(
     state: &'s State,
     service: &'s Service,
 ) -> impl Iterator<Item = (Revision, &'s StoredSpec)> {
-    let history = service.stack.as_deref().and_then(|stack| state.history(stack));
-    let releases = history.into_iter().flat_map(|history| &history.releases);
-    let released = releases.filter_map(|release| release.services.get(&service.spec.name));
+    let released = releases(state, service).filter_map(|release| release.services.get(&service.spec.name));
     let earlier = service.previous.iter().chain(&service.last_changed);
     released
         .map(|then| (then.container, &*then.spec))
