@@ -98,12 +98,8 @@ async fn attempt_or_note(ctx: &ManagerContext, record: &VolumeRestore) {
 async fn attempt(ctx: &ManagerContext, record: &VolumeRestore) -> Result<(), Status> {
     let mut node = fetch_backup(ctx, record).await?;
     node.rx.message::<v1::Proceed>().await?.ok_or_else(broken)?;
-    while ctx.replica.read(|state| obstacle_to_stop(state, state.restore(&record.id)?, now_ms())).is_some() {
-        sleep(RECHECK).await;
-    }
-    write(ctx, record, RestoreStep::StopTasks).await?;
     tokio::select! {
-        exited = await_exits(ctx, record) => exited?,
+        stopped = stop_tasks(ctx, record) => stopped?,
         ended = node.rx.data() => return Err(ended.err().unwrap_or_else(broken)),
     }
     node.tx.message(&v1::Proceed {}).await?;
@@ -122,6 +118,14 @@ async fn attempt(ctx: &ManagerContext, record: &VolumeRestore) -> Result<(), Sta
         sleep(RECHECK).await;
     }
     write(ctx, record, RestoreStep::Finish).await
+}
+
+async fn stop_tasks(ctx: &ManagerContext, record: &VolumeRestore) -> Result<(), Status> {
+    while ctx.replica.read(|state| obstacle_to_stop(state, state.restore(&record.id)?, now_ms())).is_some() {
+        sleep(RECHECK).await;
+    }
+    write(ctx, record, RestoreStep::StopTasks).await?;
+    await_exits(ctx, record).await
 }
 
 async fn await_exits(ctx: &ManagerContext, record: &VolumeRestore) -> Result<(), Status> {
