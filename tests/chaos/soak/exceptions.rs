@@ -30,6 +30,8 @@ pub struct Strike {
     pub harm: Harm,
     pub server: usize,
     pub time_ms: Range<u64>,
+    /// The repair begins no earlier than this.
+    pub repair_ms: u64,
 }
 
 impl Strike {
@@ -49,7 +51,7 @@ impl Strike {
             }
             // An engine stops its former containers when it starts.
             Harm::KillEngine => {
-                during(end - DETECTION_MS, end + DETECTION_MS).then_some(Exception::ContainersLost)
+                during(self.repair_ms, end + DETECTION_MS).then_some(Exception::ContainersLost)
             }
             Harm::KillDaemon | Harm::StopDaemon | Harm::CutControl | Harm::FullDisk { .. } => None,
         }

@@ -141,7 +141,8 @@ impl<'a, 'w> Soak<'a, 'w> {
         self.journal.say(&format!("  {harm:?} on h{server}; h{leader} leads, h{database} has the database"));
         let begun_ms = self.cluster.servers[server - 1].suffer(harm, lasts)?;
         self.journal.say(&format!("  h{server} is repaired"));
-        Ok(Strike { harm, server, time_ms: begun_ms..swarm_os::now_ms() })
+        let repair_ms = begun_ms + u64::try_from(lasts.as_millis())?;
+        Ok(Strike { harm, server, time_ms: begun_ms..swarm_os::now_ms(), repair_ms })
     }
 
     fn must_succeed(&self, round: &Round, strike: Option<&Strike>) -> bool {
