@@ -197,3 +197,30 @@ fn restart_of_the_daemon_moves_no_task_and_drain_moves_all() {
         })
     });
 }
+
+mod alone {
+    use super::*;
+    use swarm_tests::wire::{self, TcpFilter};
+
+    #[test]
+    fn task_outlasts_a_node_that_hears_no_manager_for_a_moment() {
+        scenario(Setup::hosts(2), |w| {
+            let _engines = form(w, 2)?;
+            let h1 = w.host(1);
+            let flags = "--replicas 2 -p 8080:80 --constraint node.hostname==h1 --stop-grace-period 0s";
+            swarm(h1, &format!("docker service create -q --name api {flags} {IMAGE} httpd -f -h /etc"))?
+                .ok()?;
+            all_run(h1, "api", 2)?;
+            let filter = TcpFilter::new(w.wire.net());
+            let cut = filter.block(&[wire::to(&w.host(2).ip)])?;
+            swarm(h1, "docker service scale -d api=1")?.ok()?;
+            let request = "timeout 3 wget -qO- http://127.0.0.1:8080/hostname";
+            w.host(2).sh(&format!("for n in $(seq 40); do {request} || exit; sleep 0.1; done"))?.ok()?;
+            filter.unblock(cut)?;
+            eventually("the surplus task stops", || {
+                ensure!(containers(h1)?.len() == 1);
+                Ok(())
+            })
+        });
+    }
+}

@@ -230,7 +230,8 @@ pub use some_of::some_of;
 pub use stack::{MAX_STACK_NAME, STACK_LABEL, StackService, short_name, stack_name};
 pub use subnet::{bounds, default_gateway, first_free, is_reserved};
 pub use task::{
-    AssignedTask, AttemptEnd, FailedAttempt, FailureReason, NO_IMAGE, Task, TaskState, TaskStatus,
+    AssignedTask, AttemptEnd, FailedAttempt, FailureReason, HAND_OVER_WAIT, NO_IMAGE, SHORT_HAND_OVER_WAIT,
+    Task, TaskState, TaskStatus,
 };
 pub use task_data::{AnonymousVolume, DataStatus, MissingData, VolumeNotice, VolumeNoticeKind};
 pub use time::rfc3339;

@@ -16,7 +16,13 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::str::FromStr;
+use core::time::Duration;
 use serde::{Deserialize, Serialize};
+
+/// How long a stopping task waits for nodes that still send it connections. They may need a new leader and a new session first.
+pub const HAND_OVER_WAIT: Duration = Duration::from_secs(10);
+/// The same if no acknowledgment can end the wait, or if new requests are held meanwhile.
+pub const SHORT_HAND_OVER_WAIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Task {

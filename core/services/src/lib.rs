@@ -43,6 +43,7 @@ mod restart;
 mod schedule;
 mod secrets_and_configs;
 mod step_job;
+mod stop_delay;
 mod stored_data;
 #[cfg(test)]
 mod testing;
@@ -95,6 +96,7 @@ pub use restart::restarts_after_unknown_exit;
 pub use schedule::{next_due_ms, read_backup_policy, read_backups};
 pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};
 pub use step_job::{StepPlace, step_job};
+pub use stop_delay::StopDelay;
 pub use stored_data::{
     data_left_behind, has_mount_at, hook_output_warnings, moves_stop_first, updates_start_first,
 };
@@ -105,6 +107,5 @@ pub use swarm_spec::{
 };
 pub use unprivileged::describe_host_access;
 pub use work::{
-    Action, Container, ContainerState, ExitCause, RESET_FAILURES_AFTER, TaskHistory, awaits_requests,
-    refuse_task,
+    Action, Container, ContainerState, ExitCause, RESET_FAILURES_AFTER, TaskHistory, refuse_task,
 };

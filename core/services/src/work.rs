@@ -3,21 +3,20 @@
 use crate::health::Health;
 use crate::http_gate::{GateStatus, HttpGate};
 use crate::restart::{AfterExit, Attempts, CountedAttempts, after_exit, is_periodic, is_used_up, pause};
+use crate::stop_delay::StopDelay;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use swarm_model::{
-    AssignedTask, AttemptEnd, DataStatus, FailureReason, MissingData, NodeAssignment, OPEN_REQUESTS_LEVEL,
-    OPEN_REQUESTS_WAIT, PublishedPort, RegistryLogin, TaskState, TaskStatus,
+    AssignedTask, AttemptEnd, DataStatus, FailureReason, MissingData, PublishedPort, RegistryLogin,
+    TaskState, TaskStatus,
 };
 use swarm_spec::RestartPolicy;
 
 /// After a container has run this long, its earlier failures no longer count.
 pub const RESET_FAILURES_AFTER: Duration = Duration::from_secs(300);
-/// The longest wait for all nodes to acknowledge that they send a task no new connections.
-const HAND_OVER: Duration = Duration::from_secs(2);
 
 /// The last container of a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -116,8 +115,7 @@ pub struct TaskHistory {
     end: Option<TaskStatus>,
     /// When the task was first seen running after it was told to stop.
     stopping_since: Option<Duration>,
-    /// The result of [`awaits_requests`].
-    pub awaits_requests: bool,
+    pub stop_delay: StopDelay,
     is_signaled: bool,
     data: DataStatus,
     pub http_gate: HttpGate,
@@ -412,14 +410,11 @@ impl TaskHistory {
             }
             return (Action::Wait, TaskState::Shutdown, String::new());
         }
-        // The leader normally ends the hand-over before these deadlines.
         let since = *self.stopping_since.get_or_insert(now);
-        if task.hands_over && now < since + HAND_OVER {
-            return (Action::WaitUntil(since + HAND_OVER), task.status.state, "stopping".to_string());
-        }
-        if task.hands_over && self.awaits_requests && now < since + OPEN_REQUESTS_WAIT {
-            let message = "waiting for open requests to finish".to_string();
-            return (Action::WaitUntil(since + OPEN_REQUESTS_WAIT), task.status.state, message);
+        if task.hands_over
+            && let Some((limit, message)) = self.stop_delay.stage(now.saturating_sub(since))
+        {
+            return (Action::WaitUntil(since + limit), task.status.state, message.to_string());
         }
         self.is_signaled = true;
         (Action::Stop, task.status.state, "stopping".to_string())
@@ -506,13 +501,6 @@ impl TaskHistory {
         }
         starting(Action::Start)
     }
-}
-
-/// True if the leader ends the task's hand-over only after the requests of its routes have finished.
-pub fn awaits_requests(assigned: &NodeAssignment, task: &AssignedTask) -> bool {
-    let mut endpoints = task.endpoints.iter().filter_map(|id| assigned.endpoints.get(id));
-    assigned.settings.feature_level >= OPEN_REQUESTS_LEVEL
-        && endpoints.any(|endpoint| endpoint.route_target.is_some())
 }
 
 /// The next action, and the status to report, on a node that accepts no tasks. The node stops its tasks regardless of their desired state.

@@ -4,7 +4,7 @@
 use super::open_requests::RequestWatch;
 use crate::peers::{Leader, leader_now};
 use crate::rpc::ManagerContext;
-use crate::rpc::acknowledgements::{self, ACKNOWLEDGE_WITHIN};
+use crate::rpc::acknowledgements::have_callers_acknowledged;
 use futures::StreamExt;
 use futures::future::join3;
 use futures::stream::FuturesUnordered;
@@ -13,14 +13,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::TaskId;
 use swarm_os::now_ms;
-use swarm_state::{Command, MAX_HAND_OVERS_PER_COMMAND};
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use swarm_state::{Command, MAX_HAND_OVERS_PER_COMMAND, State};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// How many batches of tasks wait at a time, so that a slow node does not delay tasks on other networks. Further tasks join the next batch.
 const MAX_BATCHES: usize = 8;
 /// The pause after a batch could not be written.
 const RETRY: Duration = Duration::from_secs(1);
+/// The pause after a node could not acknowledge.
+const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// A new leader finds the hand-overs of its predecessor within this time, even if the state does not change.
 const RECHECK: Duration = Duration::from_secs(1);
 /// Addresses that expire within this time share one write.
@@ -54,11 +56,11 @@ async fn finish_hand_overs(ctx: &ManagerContext, requests: &RequestWatch<'_>) {
         }
         if batches.len() < MAX_BATCHES && leader_now(&ctx.raft) == Leader::Here {
             let is_new = |task: &TaskId| !tasks_in_progress.contains(task) && !requests.contains(task);
-            let tasks: Vec<TaskId> =
-                ctx.replica.read(|state| state.tasks_handing_over().filter(is_new).collect());
-            if !tasks.is_empty() {
+            let groups =
+                ctx.replica.read(|state| state.by_hand_over_wait(state.tasks_handing_over().filter(is_new)));
+            for (wait, tasks) in groups {
                 tasks_in_progress.extend(tasks.iter().copied());
-                batches.push(finish_batch(ctx, requests, tasks));
+                batches.push(finish_batch(ctx, requests, tasks, wait));
             }
         }
     }
@@ -66,9 +68,19 @@ async fn finish_hand_overs(ctx: &ManagerContext, requests: &RequestWatch<'_>) {
 
 /// Waits for the nodes and records the hand-overs, or passes them on to `requests`. Returns `tasks`, also after a failure, so that
 /// the caller can put unfinished ones into a new batch.
-async fn finish_batch(ctx: &ManagerContext, requests: &RequestWatch<'_>, tasks: Vec<TaskId>) -> Vec<TaskId> {
+async fn finish_batch(
+    ctx: &ManagerContext,
+    requests: &RequestWatch<'_>,
+    tasks: Vec<TaskId>,
+    wait: Duration,
+) -> Vec<TaskId> {
     let begun = Instant::now();
-    wait_for_nodes(ctx, &tasks).await;
+    if timeout(wait, wait_for_nodes(ctx, &tasks)).await.is_err() {
+        tracing::info!(
+            tasks = tasks.len(),
+            "a node has not acknowledged rules without stopping tasks in time"
+        );
+    }
     let without_requests = requests.add(&tasks, begun);
     record(ctx, &without_requests).await;
     tasks
@@ -91,31 +103,11 @@ async fn record(ctx: &ManagerContext, tasks: &[TaskId]) {
     }
 }
 
-/// Waits until the nodes acknowledge that their rules no longer send to `tasks`. If a node cannot acknowledge, this waits for all of
-/// `ACKNOWLEDGE_WITHIN`, which is probably enough for that node to load its rules.
+/// Waits until the nodes acknowledge that their rules no longer send to `tasks`. A node may move to another manager meanwhile.
 async fn wait_for_nodes(ctx: &ManagerContext, tasks: &[TaskId]) {
-    let (begun, deadline) = (Instant::now(), Instant::now() + ACKNOWLEDGE_WITHIN);
-    let (revision, nodes) = ctx.replica.read(|state| (state.revision(), state.nodes_to_acknowledge(tasks)));
-    let Some(nodes) = nodes else {
-        // A node runs an older release or has just lost its session, so it cannot acknowledge.
-        sleep_until(deadline).await;
-        return;
-    };
-    match timeout_at(deadline, acknowledgements::wait_for_all(ctx, revision, nodes)).await {
-        Ok(Ok(())) => {
-            tracing::debug!(tasks = tasks.len(), after = ?begun.elapsed(), "all nodes have rules without stopping tasks")
-        }
-        Ok(Err(status)) => {
-            tracing::debug!(
-                reason = status.message(),
-                "a node cannot acknowledge rules without stopping tasks"
-            );
-            sleep_until(deadline).await;
-        }
-        Err(_) => tracing::info!(
-            tasks = tasks.len(),
-            "a node has not acknowledged rules without stopping tasks in time"
-        ),
+    let revision = ctx.replica.read(State::revision);
+    while !have_callers_acknowledged(ctx, revision, tasks).await {
+        sleep(ASK_AGAIN).await;
     }
 }
 

@@ -6,12 +6,19 @@ use crate::rpc::ManagerContext;
 use futures::future::try_join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use swarm_model::{NodeId, Revision};
+use swarm_model::{NodeId, Revision, TaskId};
 use swarm_proto::v1;
+use tokio::time::timeout;
 use tonic::Status;
 
-/// Maximum wait. After the same time, the node of a task without routes sends the stop signal anyway.
+/// The limit for one wait. A node that takes longer may have another session by then.
 pub const ACKNOWLEDGE_WITHIN: Duration = Duration::from_secs(2);
+
+/// True if every node that may call the tasks acknowledges the revision in time.
+pub async fn have_callers_acknowledged(ctx: &ManagerContext, revision: Revision, tasks: &[TaskId]) -> bool {
+    let Some(nodes) = ctx.replica.read(|state| state.nodes_to_acknowledge(tasks)) else { return false };
+    matches!(timeout(ACKNOWLEDGE_WITHIN, wait_for_all(ctx, revision, nodes)).await, Ok(Ok(())))
+}
 
 /// `by_manager`: the nodes, by the manager that has their session. The caller sets the deadline.
 pub async fn wait_for_all(

@@ -18,8 +18,8 @@ use swarm_health::PausedTask;
 use swarm_model::{AssignedTask, FailureReason, TaskId, TaskState, TaskStatus};
 use swarm_netns::Process;
 use swarm_services::{
-    Action, Container, ContainerState, ENGINE_RUN_LABEL, EngineErrors, ExitCause, RestartPolicy,
-    TaskTemplate, awaits_requests, last_lines, refuse_task,
+    Action, Container, ContainerState, ENGINE_RUN_LABEL, EngineErrors, ExitCause, RestartPolicy, StopDelay,
+    TaskTemplate, last_lines, refuse_task,
 };
 use tokio::sync::{Notify, watch};
 
@@ -94,8 +94,8 @@ impl Runner {
         let board = &host.task_board;
         let found = self.current_container(task).await?;
         let policy = restart_policy(task);
-        let awaits_requests = host.cluster.assignments.read(|assigned| awaits_requests(assigned, task));
-        board.with(task.id, |known| known.history.awaits_requests = awaits_requests);
+        let stop_delay = host.cluster.assignments.read(|assigned| StopDelay::of(assigned, task));
+        board.with(task.id, |known| known.history.stop_delay = stop_delay);
         let now = board.now();
         let (action, status) = if board.takes_tasks {
             board.with(task.id, |known| known.history.next(task, &policy, found.as_ref(), now))

@@ -128,13 +128,16 @@ fn unwanted_task_reports_shutdown_after_it_stops() {
 
 #[test]
 fn a_task_stops_once_others_have_taken_over_its_connections() {
-    let (mut history, policy) = (TaskHistory::default(), policy(RestartCondition::Any));
+    let policy = policy(RestartCondition::Any);
     let task = AssignedTask { wanted: false, hands_over: true, ..task() };
     let running = container("a", ContainerState::Running(Health::Healthy));
-    let mut action = |now| history.next(&task, &policy, Some(&running), now).0;
-    assert_eq!(action(SECOND), Action::WaitUntil(SECOND * 3));
-    assert_eq!(action(SECOND * 2), Action::WaitUntil(SECOND * 3));
-    assert_eq!(action(SECOND * 3), Action::Stop);
+    for (stop_delay, end) in [(StopDelay::Fixed, SECOND * 3), (StopDelay::Acknowledgments, SECOND * 11)] {
+        let mut history = TaskHistory { stop_delay, ..TaskHistory::default() };
+        let mut action = |now| history.next(&task, &policy, Some(&running), now).0;
+        assert_eq!(action(SECOND), Action::WaitUntil(end));
+        assert_eq!(action(SECOND * 2), Action::WaitUntil(end));
+        assert_eq!(action(end), Action::Stop);
+    }
 }
 
 #[test]
@@ -144,7 +147,7 @@ fn task_with_routes_stops_when_the_leader_says_so_or_after_thirty_seconds() {
     let waiting = AssignedTask { wanted: false, hands_over: true, ..task() };
     let released = AssignedTask { hands_over: false, ..waiting.clone() };
     for (task, second) in [(&released, 4), (&waiting, 31)] {
-        let mut history = TaskHistory { awaits_requests: true, ..TaskHistory::default() };
+        let mut history = TaskHistory { stop_delay: StopDelay::OpenRequests, ..TaskHistory::default() };
         history.next(&waiting, &policy, Some(&running), SECOND);
         let (action, _) = history.next(&waiting, &policy, Some(&running), SECOND * 3);
         assert_eq!(action, Action::WaitUntil(SECOND * 31));

@@ -3,8 +3,13 @@
 use crate::State;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::cell::LazyCell;
 use core::net::Ipv4Addr;
-use swarm_model::{HAND_OVER_LEVEL, NetworkId, Node, NodeId, NodeState, OPEN_REQUESTS_LEVEL, Task, TaskId};
+use core::time::Duration;
+use swarm_model::{
+    HAND_OVER_LEVEL, HAND_OVER_WAIT, NetworkId, Node, NodeId, NodeState, OPEN_REQUESTS_LEVEL,
+    SHORT_HAND_OVER_WAIT, Task, TaskId,
+};
 
 impl State {
     /// The tasks that wait for `Command::FinishHandOvers`. Empty below `HAND_OVER_LEVEL`, where their nodes wait for a fixed time.
@@ -12,6 +17,21 @@ impl State {
         let is_enabled = self.feature_level() >= HAND_OVER_LEVEL;
         let tasks = is_enabled.then_some(&self.indices.handing_over);
         tasks.into_iter().flatten().copied()
+    }
+
+    /// Groups the tasks by how long they may wait for acknowledgments.
+    pub fn by_hand_over_wait(&self, tasks: impl Iterator<Item = TaskId>) -> BTreeMap<Duration, Vec<TaskId>> {
+        let is_older = |node: &Node| node.status.state == NodeState::Ready && node.features < HAND_OVER_LEVEL;
+        let has_older_node = LazyCell::new(|| self.nodes().any(is_older));
+        let mut groups: BTreeMap<Duration, Vec<TaskId>> = BTreeMap::new();
+        for task in tasks.filter_map(|id| self.task(&id)) {
+            let can_wait = !*has_older_node && self.has_successor(task);
+            groups
+                .entry(if can_wait { HAND_OVER_WAIT } else { SHORT_HAND_OVER_WAIT })
+                .or_default()
+                .push(task.id);
+        }
+        groups
     }
 
     /// The address at which proxies may have open requests to the task, even after its routes or its service were removed. `None` below

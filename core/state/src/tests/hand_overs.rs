@@ -147,3 +147,17 @@ fn hand_over_of_a_published_task_concerns_every_node() {
     log.ask(Command::RegisterNode(RegisterNode { features: HAND_OVER_LEVEL - 1, ..register_node(3, 4) }));
     assert_eq!(nodes(&log), None, "an older release does not acknowledge its rules");
 }
+
+#[test]
+fn hand_over_is_short_without_a_successor_or_with_an_older_node() {
+    let seconds =
+        |log: &Log| log.state.by_hand_over_wait([task_id(1)].into_iter()).pop_first().unwrap().0.as_secs();
+    let older = RegisterNode { features: HAND_OVER_LEVEL - 1, ..register_node(3, 3) };
+    for change in [Command::RegisterNode(older), Command::StopTasks(vec![task_id(2)])] {
+        let mut log = web();
+        log.stop_task(1);
+        assert_eq!(seconds(&log), 10);
+        log.ask(change);
+        assert_eq!(seconds(&log), 2);
+    }
+}

@@ -1,7 +1,7 @@
 //! Reports the progress of restores to a client, until their services are up.
 
 use super::BackupCall;
-use crate::rpc::acknowledgements::{ACKNOWLEDGE_WITHIN, wait_for_all};
+use crate::rpc::acknowledgements::have_callers_acknowledged;
 use crate::rpc::request_id;
 use std::time::Duration;
 use swarm_model::{RestorePhase, Service, TaskId, VolumeRestore, is_derived_job};
@@ -9,7 +9,7 @@ use swarm_os::now_ms;
 use swarm_planner::backups::{Comeback, comeback, obstacle_to_stop};
 use swarm_proto::v1;
 use swarm_state::State;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 const REPORT_EVERY: Duration = Duration::from_millis(500);
@@ -113,10 +113,8 @@ fn least_comeback(call: BackupCall<'_>, state: &State, names: &[String]) -> Come
 
 /// True if every node that may call the services has rules for their current tasks.
 async fn is_acknowledged(call: BackupCall<'_>, names: &[String]) -> bool {
-    let callers = |state: &State| state.nodes_to_acknowledge(&running_tasks(call, state, names));
-    let Some(nodes) = call.ctx.replica.read(callers) else { return false };
-    let wait = wait_for_all(call.ctx, call.ctx.replica.read(State::revision), nodes);
-    matches!(timeout(ACKNOWLEDGE_WITHIN, wait).await, Ok(Ok(())))
+    let tasks = call.ctx.replica.read(|state| running_tasks(call, state, names));
+    have_callers_acknowledged(call.ctx, call.ctx.replica.read(State::revision), &tasks).await
 }
 
 fn running_tasks(call: BackupCall<'_>, state: &State, names: &[String]) -> Vec<TaskId> {

@@ -1,0 +1,42 @@
+//! Decides how long a node holds back a task's stop signal. The leader normally ends the hand-over sooner.
+
+use core::time::Duration;
+use swarm_model::{
+    AssignedTask, HAND_OVER_LEVEL, HAND_OVER_WAIT, NodeAssignment, OPEN_REQUESTS_LEVEL, OPEN_REQUESTS_WAIT,
+    SHORT_HAND_OVER_WAIT,
+};
+
+/// What the leader waits for.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum StopDelay {
+    /// Below `HAND_OVER_LEVEL`, no leader ends a hand-over.
+    #[default]
+    Fixed,
+    Acknowledgments,
+    /// Also the requests of the task's routes.
+    OpenRequests,
+}
+
+impl StopDelay {
+    pub fn of(assigned: &NodeAssignment, task: &AssignedTask) -> Self {
+        let mut endpoints = task.endpoints.iter().filter_map(|id| assigned.endpoints.get(id));
+        let is_routed = endpoints.any(|endpoint| endpoint.route_target.is_some());
+        match assigned.settings.feature_level {
+            OPEN_REQUESTS_LEVEL.. if is_routed => Self::OpenRequests,
+            HAND_OVER_LEVEL.. => Self::Acknowledgments,
+            _ => Self::Fixed,
+        }
+    }
+
+    /// When the current part of the wait ends, and the task's message until then. `None` once the signal is due.
+    pub(crate) fn stage(self, waited: Duration) -> Option<(Duration, &'static str)> {
+        let (limit, message) = match self {
+            Self::Acknowledgments => (HAND_OVER_WAIT, "stopping"),
+            Self::OpenRequests if waited >= SHORT_HAND_OVER_WAIT => {
+                (OPEN_REQUESTS_WAIT, "waiting for open requests to finish")
+            }
+            Self::OpenRequests | Self::Fixed => (SHORT_HAND_OVER_WAIT, "stopping"),
+        };
+        (waited < limit).then_some((limit, message))
+    }
+}
