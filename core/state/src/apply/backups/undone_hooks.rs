@@ -43,17 +43,32 @@ fn noted(state: &State, before: &Service) -> Option<Service> {
 }
 
 fn newer_hooks(state: &State, service: &Service) -> BTreeSet<Revision> {
+    let current = Age::of(state, service, &service.spec);
     known_specs(state, service)
-        .filter(|(_, spec)| spec.hook_steps > 0 && is_newer(state, service, spec))
+        .filter(|(_, spec)| spec.hook_steps > 0 && Age::of(state, service, spec).is_newer_than(&current))
         .map(|(container, _)| container)
         .collect()
 }
 
 /// A rollback gives a program a new release, and can give it a new container, so the first ones tell its age.
-fn is_newer(state: &State, service: &Service, program: &StoredSpec) -> bool {
-    match [program, &service.spec].map(|spec| first_release(state, service, spec)) {
-        [Some(other), Some(current)] if other != current => other > current,
-        _ => containers(state, service, program).min() > containers(state, service, &service.spec).min(),
+struct Age {
+    release: Option<u32>,
+    container: Option<Revision>,
+}
+
+impl Age {
+    fn of(state: &State, service: &Service, program: &StoredSpec) -> Self {
+        Self {
+            release: first_release(state, service, program),
+            container: containers(state, service, program).min(),
+        }
+    }
+
+    fn is_newer_than(&self, other: &Self) -> bool {
+        match (self.release, other.release) {
+            (Some(own), Some(theirs)) if own != theirs => own > theirs,
+            _ => self.container > other.container,
+        }
     }
 }
 
