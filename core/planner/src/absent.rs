@@ -1,18 +1,19 @@
-//! Decides how replacements treat a node in its grace. Its containers run, but it cannot start or stop one, or learn of new targets.
+//! Decides how replacements treat a node without its daemon. Its containers run, but it cannot start or stop one, or learn of new targets.
 
 use crate::grace::is_watched;
-use crate::lost::{is_daemon_away, is_in_grace};
+use crate::lost::{is_daemon_away, is_in_grace, is_node_lost};
 use crate::obstacle::{Blocked, Prospect, WaitCause};
 use crate::slots::{ServiceView, SlotView};
 use crate::{anonymous, volumes};
 use alloc::format;
 use alloc::vec::Vec;
-use swarm_model::{DnsName, Node, NodeState, Service, StoredSpec, Task, stack_name};
+use swarm_model::{DnsName, Node, NodeState, Service, StoredSpec, Task, TaskId, stack_name};
 use swarm_services::{DataKind, data_left_behind, moves_stop_first};
 use swarm_state::State;
 
 pub struct AbsentNodes<'a> {
-    in_grace: Vec<&'a Node>,
+    /// The nodes whose targets have to keep running.
+    callers: Vec<&'a Node>,
     /// The services that the running tasks may depend on, and that new tasks could not reach, with their nodes.
     closed_off: Vec<(&'a Service, &'a Node)>,
     pub is_any_closed_off: bool,
@@ -20,14 +21,14 @@ pub struct AbsentNodes<'a> {
 
 impl<'a> AbsentNodes<'a> {
     pub fn of(view: &ServiceView<'a>) -> Self {
-        let in_grace = view.state.nodes().filter(|node| is_in_grace(node, view.now_ms)).collect();
-        let mut alive =
-            view.state.nodes().filter(|node| is_closed_off(view.state, node, view.now_ms)).peekable();
-        let is_any_closed_off = alive.peek().is_some();
+        let mut callers: Vec<_> =
+            view.state.nodes().filter(|node| is_closed_off(view.state, node, view.now_ms)).collect();
+        let is_any_closed_off = !callers.is_empty();
         let with_services =
             |node| closed_off_services(view, node).into_iter().map(move |service| (service, node));
-        let closed_off = alive.flat_map(with_services).collect();
-        Self { in_grace, closed_off, is_any_closed_off }
+        let closed_off = callers.iter().copied().flat_map(with_services).collect();
+        callers.retain(|node| !is_given_up(node, view.now_ms));
+        Self { callers, closed_off, is_any_closed_off }
     }
 
     /// Fails if a new task would take requests from the running ones, without reaching everything that they reach. This lasts beyond
@@ -47,18 +48,31 @@ impl<'a> AbsentNodes<'a> {
             .map_or(Ok(()), |(service, node)| Err(wait_for_service(service, node)))
     }
 
-    /// Fails if a node in its grace would keep sending connections to the task after it has stopped.
+    /// Fails if a node would keep sending connections to the task after it has stopped. This too lasts beyond the grace.
     pub fn check_callers(&self, view: &ServiceView<'_>, old: &Task) -> Result<(), Blocked> {
-        let knows =
-            |node: &&&Node| node.status.state == NodeState::Ready || old.created_ms <= node.status.since_ms;
-        let mut knowing = self.in_grace.iter().filter(knows);
-        match knowing
-            .find(|node| old.is_running() && !view.is_lost(old) && view.state.may_call(&node.id, old))
-        {
-            Some(node) => Err(wait_for(node, "that node may still send connections to the previous task")),
-            None => Ok(()),
+        if !old.is_running() || view.is_lost(old) {
+            return Ok(());
         }
+        let caller = self.callers.iter().find(|node| keeps_calling(view.state, node, old));
+        caller.map_or(Ok(()), |node| Err(wait_for_caller(node)))
     }
+}
+
+/// True if a node that is expected back still sends connections to one of these stopping tasks.
+pub fn has_absent_caller(state: &State, tasks: &[TaskId], now_ms: u64) -> bool {
+    let calls =
+        |node| tasks.iter().filter_map(|id| state.task(id)).any(|task| keeps_calling(state, node, task));
+    state.nodes().filter(|node| is_in_grace(node, now_ms)).any(calls)
+}
+
+fn keeps_calling(state: &State, node: &Node, task: &Task) -> bool {
+    let knows = node.status.state == NodeState::Ready || task.created_ms <= node.status.since_ms;
+    knows && state.may_call(&node.id, task)
+}
+
+/// With a drain, the operator says that the cluster may go on without the node.
+fn is_given_up(node: &Node, now_ms: u64) -> bool {
+    node.is_drained() && is_node_lost(node, now_ms)
 }
 
 /// True if the node's containers may run without a daemon. Only probes tell a host that has failed from one that lacks its daemon.
@@ -141,6 +155,15 @@ pub fn wait_for_service(service: &Service, node: &Node) -> Blocked {
     let reason = format!(
         "waiting for swarmd on {} to return: new tasks could not reach \"{}\" there; start swarmd, or remove the node",
         node.hostname, service.spec.name
+    );
+    Blocked::new(WaitCause::Daemon, Prospect::Soon, reason)
+}
+
+fn wait_for_caller(node: &Node) -> Blocked {
+    let reason = format!(
+        "waiting for swarmd on {} to return: that node may still send connections to the previous task; start swarmd, or drain \
+         the node to continue without it",
+        node.hostname
     );
     Blocked::new(WaitCause::Daemon, Prospect::Soon, reason)
 }

@@ -6,7 +6,7 @@ use swarm_model::{
     SHORT_HAND_OVER_WAIT,
 };
 
-/// What the leader waits for.
+/// The node's limit depends on what the leader waits for before it ends the hand-over.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum StopDelay {
     /// Below `HAND_OVER_LEVEL`, no leader ends a hand-over.

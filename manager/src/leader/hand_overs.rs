@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::TaskId;
 use swarm_os::now_ms;
+use swarm_planner::has_absent_caller;
 use swarm_state::{Command, MAX_HAND_OVERS_PER_COMMAND, State};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -106,7 +107,8 @@ async fn record(ctx: &ManagerContext, tasks: &[TaskId]) {
 /// Waits until the nodes acknowledge that their rules no longer send to `tasks`. A node may move to another manager meanwhile.
 async fn wait_for_nodes(ctx: &ManagerContext, tasks: &[TaskId]) {
     let revision = ctx.replica.read(State::revision);
-    while !have_callers_acknowledged(ctx, revision, tasks).await {
+    let awaits_daemon = || ctx.replica.read(|state| has_absent_caller(state, tasks, now_ms()));
+    while awaits_daemon() || !have_callers_acknowledged(ctx, revision, tasks).await {
         sleep(ASK_AGAIN).await;
     }
 }

@@ -1,11 +1,11 @@
-//! Tests replacements while a node is in its grace.
+//! Tests replacements while a node is without its daemon.
 
 use super::cut_off::published;
 use super::drains::on_h1;
 use super::hooks::read;
 use super::volumes::with_volume;
 use super::*;
-use crate::absent::is_likely_dependency;
+use crate::absent::{has_absent_caller, is_likely_dependency};
 use alloc::sync::Arc;
 use swarm_model::{STACK_LABEL, SecretOrConfigKind, SecretOrConfigRef};
 
@@ -46,6 +46,11 @@ impl Cluster {
         self.lose(n);
     }
 
+    /// As when the host fails.
+    pub(super) fn end_grace(&mut self, n: u64) {
+        self.ask(Command::EndGrace { node: id(n), session: id(n) });
+    }
+
     /// Asserts that service 1 keeps `old` for a minute, and names node `n` as the reason.
     fn assert_awaits_daemon(&mut self, n: u64, old: TaskId) {
         for _ in 0..6 {
@@ -81,20 +86,44 @@ fn stop_first_drain_waits_for_the_daemon_of_the_old_task() {
 }
 
 #[test]
-fn update_keeps_the_targets_of_a_node_until_its_grace_ends() {
+fn update_keeps_the_targets_of_a_live_host_unless_it_is_drained() {
+    let endings: [fn(&mut Cluster); 3] = [
+        |cluster| cluster.connect(4),
+        |cluster| cluster.end_grace(4),
+        |cluster| cluster.set_availability(4, Availability::Drain),
+    ];
     for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
-        let mut cluster = Cluster::new();
-        let mut spec = published(replicated(1));
-        spec.update.order = order;
-        cluster.create(1, spec);
-        cluster.settle();
-        let old = cluster.live(1)[0].id;
-        cluster.begin_grace(4);
-        cluster.update(1, |spec| spec.template = "new".into());
-        cluster.assert_awaits_daemon(4, old);
-        assert!(cluster.service(1).is_in_update());
-        cluster.assert_replaces(old);
+        for end in endings {
+            let mut cluster = Cluster::new();
+            let mut spec = published(replicated(1));
+            spec.update.order = order;
+            cluster.create(1, spec);
+            cluster.settle();
+            let old = cluster.live(1)[0].id;
+            cluster.begin_grace(4);
+            cluster.update(1, |spec| spec.template = "new".into());
+            for _minute in 0..12 {
+                cluster.assert_awaits_daemon(4, old);
+            }
+            assert!(cluster.service(1).is_in_update());
+            end(&mut cluster);
+            cluster.assert_replaces(old);
+        }
     }
+}
+
+#[test]
+fn stopping_task_waits_for_a_down_node_only_in_its_grace() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, published(replicated(1)));
+    cluster.settle();
+    let tasks = [cluster.live(1)[0].id];
+    cluster.ask(Command::StopTasks(tasks.to_vec()));
+    cluster.lose(3);
+    assert!(!has_absent_caller(&cluster.state, &tasks, cluster.now_ms));
+    cluster.begin_grace(4);
+    assert!(has_absent_caller(&cluster.state, &tasks, cluster.now_ms));
+    assert!(!has_absent_caller(&cluster.state, &tasks, cluster.now_ms + 180_000));
 }
 
 #[test]
@@ -133,7 +162,7 @@ fn update_starts_no_task_that_could_not_reach_its_database() {
         if returns {
             cluster.connect(away);
         } else {
-            cluster.ask(Command::EndGrace { node: id(away), session: id(away) });
+            cluster.end_grace(away);
         }
         cluster.assert_replaces(old);
     }
@@ -195,6 +224,7 @@ fn scaling_down_waits_for_a_node_in_its_grace_unless_no_task_remains() {
         cluster.scale(1, replicas);
         cluster.settle_for_now();
         assert_eq!(cluster.live(1).len(), kept);
+        cluster.end_grace(4);
         cluster.settle();
         assert_eq!(cluster.live(1).len(), replicas as usize);
     }

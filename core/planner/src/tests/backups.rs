@@ -391,9 +391,10 @@ fn restore_waits_for_the_daemon_of_a_node_that_forwards_to_it() {
     let service = |after_ms| comeback(&cluster.state, &cluster.service(1), cluster.now_ms + after_ms);
     assert!(obstacle(MINUTE_MS).unwrap().contains("swarmd on h3"));
     assert!(matches!(service(MINUTE_MS), Comeback::Dependent(why) if why.contains("swarmd on h3")));
-    assert_eq!(obstacle(3 * MINUTE_MS), None);
+    assert!(obstacle(3 * MINUTE_MS).unwrap().contains("swarmd on h3"));
     assert!(matches!(service(3 * MINUTE_MS), Comeback::Failed(why) if why.contains("swarmd on h3")));
-    cluster.ask(Command::EndGrace { node: id(3), session: id(3) });
+    cluster.end_grace(3);
+    assert_eq!(obstacle_to_stop(&cluster.state, &record, cluster.now_ms), None);
     assert_eq!(comeback(&cluster.state, &cluster.service(1), cluster.now_ms), Comeback::Up);
 }
 
