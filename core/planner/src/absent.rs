@@ -70,7 +70,7 @@ fn keeps_calling(state: &State, node: &Node, task: &Task) -> bool {
     knows && state.may_call(&node.id, task)
 }
 
-/// With a drain, the operator says that the cluster may go on without the node.
+/// With a drain, the operator says that the cluster may continue without the node.
 fn is_given_up(node: &Node, now_ms: u64) -> bool {
     node.is_drained() && is_node_lost(node, now_ms)
 }
