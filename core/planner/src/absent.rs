@@ -5,69 +5,103 @@ use crate::lost::{is_daemon_away, is_in_grace, is_node_lost};
 use crate::obstacle::{Blocked, Prospect, WaitCause};
 use crate::slots::{ServiceView, SlotView};
 use crate::{anonymous, volumes};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::vec::Vec;
-use swarm_model::{DnsName, Node, NodeState, Service, StoredSpec, Task, TaskId, stack_name};
+use core::cell::OnceCell;
+use swarm_model::{DnsName, NetworkId, Node, NodeState, Service, StoredSpec, Task, TaskId, stack_name};
 use swarm_services::{DataKind, data_left_behind, moves_stop_first};
 use swarm_state::State;
 
-pub struct AbsentNodes<'a> {
-    /// The nodes whose targets have to keep running.
-    callers: Vec<&'a Node>,
-    /// The services that the running tasks may depend on, and that new tasks could not reach, with their nodes.
-    closed_off: Vec<(&'a Service, &'a Node)>,
-    pub is_any_closed_off: bool,
+/// In an outage, every service asks this about thousands of nodes. So each part is found on first use, in one pass over the service's
+/// own networks.
+pub struct AbsentNodes<'v, 'a> {
+    view: &'v ServiceView<'a>,
+    callers: OnceCell<Callers<'a>>,
+    closed_off: OnceCell<Vec<(&'a Service, &'a Node)>>,
+    has_closed_off_neighbor: OnceCell<bool>,
 }
 
-impl<'a> AbsentNodes<'a> {
-    pub fn of(view: &ServiceView<'a>) -> Self {
-        let mut callers: Vec<_> =
-            view.state.nodes().filter(|node| is_closed_off(view.state, node, view.now_ms)).collect();
-        let is_any_closed_off = !callers.is_empty();
-        let with_services =
-            |node| closed_off_services(view, node).into_iter().map(move |service| (service, node));
-        let closed_off = callers.iter().copied().flat_map(with_services).collect();
-        callers.retain(|node| !is_given_up(node, view.now_ms));
-        Self { callers, closed_off, is_any_closed_off }
+impl<'v, 'a> AbsentNodes<'v, 'a> {
+    pub fn of(view: &'v ServiceView<'a>) -> Self {
+        Self {
+            view,
+            callers: OnceCell::new(),
+            closed_off: OnceCell::new(),
+            has_closed_off_neighbor: OnceCell::new(),
+        }
+    }
+
+    pub fn has_closed_off_neighbor(&self) -> bool {
+        let tasks = self.view.state.tasks_of(&self.view.service.id);
+        *self.has_closed_off_neighbor.get_or_init(|| closed_off_neighbors(self.view, tasks).next().is_some())
     }
 
     /// Fails if a new task would take requests from the running ones, without reaching everything that they reach. This lasts beyond
     /// the grace, for as long as the host lives.
     pub fn check_dependencies(&self) -> Result<(), Blocked> {
-        self.closed_off.first().map_or(Ok(()), |(service, node)| Err(wait_for_service(service, node)))
+        self.closed_off().first().map_or(Ok(()), |(service, node)| Err(wait_for_service(service, node)))
     }
 
     /// The same for a slot in which nothing runs. Waiting costs a replica there, so after the grace it takes a sign of a dependency.
-    pub fn check_likely_dependencies(&self, view: &ServiceView<'_>) -> Result<(), Blocked> {
+    pub fn check_likely_dependencies(&self) -> Result<(), Blocked> {
+        let view = self.view;
         let is_awaited = |(service, node): &&(&Service, &Node)| {
             is_in_grace(node, view.now_ms) || is_likely_dependency(&view.service.spec, &service.spec)
         };
-        self.closed_off
+        self.closed_off()
             .iter()
             .find(is_awaited)
             .map_or(Ok(()), |(service, node)| Err(wait_for_service(service, node)))
     }
 
     /// Fails if a node would keep sending connections to the task after it has stopped. This too lasts beyond the grace.
-    pub fn check_callers(&self, view: &ServiceView<'_>, old: &Task) -> Result<(), Blocked> {
-        if !old.is_running() || view.is_lost(old) {
+    pub fn check_callers(&self, old: &Task) -> Result<(), Blocked> {
+        let ServiceView { state, service, now_ms, .. } = *self.view;
+        if !old.is_running() || self.view.is_lost(old) {
             return Ok(());
         }
-        let caller = self.callers.iter().find(|node| keeps_calling(view.state, node, old));
-        caller.map_or(Ok(()), |node| Err(wait_for_caller(node)))
+        let is_absent = |node: &Node| is_closed_off(state, node, now_ms) && !is_given_up(node, now_ms);
+        let callers =
+            self.callers.get_or_init(|| Callers::find(state, state.tasks_of(&service.id), is_absent));
+        callers.of(state, old).map_or(Ok(()), |node| Err(wait_for_caller(state, node)))
+    }
+
+    fn closed_off(&self) -> &[(&'a Service, &'a Node)] {
+        self.closed_off.get_or_init(|| closed_off_services(self.view))
+    }
+}
+
+/// For each network, the absent node that left last. It knows every task that the others know.
+struct Callers<'a>(BTreeMap<NetworkId, &'a Node>);
+
+impl<'a> Callers<'a> {
+    fn find(
+        state: &'a State,
+        tasks: impl Iterator<Item = &'a Task>,
+        is_absent: impl Fn(&Node) -> bool,
+    ) -> Self {
+        let networks: BTreeSet<_> = tasks.flat_map(|task| state.attached_networks(task)).collect();
+        let absent = |network| state.callers_on(&network).into_iter().filter(|node| is_absent(node));
+        let last = |network| absent(network).max_by_key(|node| informed_until(node));
+        Self(networks.into_iter().filter_map(|network| Some((network, last(network)?))).collect())
+    }
+
+    fn of(&self, state: &State, task: &Task) -> Option<&'a Node> {
+        let mut nodes = state.attached_networks(task).filter_map(|network| self.0.get(&network).copied());
+        nodes.find(|node| task.created_ms <= informed_until(node))
     }
 }
 
 /// True if a node that is expected back still sends connections to one of these stopping tasks.
 pub fn has_absent_caller(state: &State, tasks: &[TaskId], now_ms: u64) -> bool {
-    let calls =
-        |node| tasks.iter().filter_map(|id| state.task(id)).any(|task| keeps_calling(state, node, task));
-    state.nodes().filter(|node| is_in_grace(node, now_ms)).any(calls)
+    let mut tasks = tasks.iter().filter_map(|id| state.task(id));
+    let callers = Callers::find(state, tasks.clone(), |node| is_in_grace(node, now_ms));
+    tasks.any(|task| callers.of(state, task).is_some())
 }
 
-fn keeps_calling(state: &State, node: &Node, task: &Task) -> bool {
-    let knows = node.status.state == NodeState::Ready || task.created_ms <= node.status.since_ms;
-    knows && state.may_call(&node.id, task)
+fn informed_until(node: &Node) -> u64 {
+    if node.status.state == NodeState::Ready { u64::MAX } else { node.status.since_ms }
 }
 
 /// With a drain, the operator says that the cluster may continue without the node.
@@ -86,22 +120,49 @@ pub fn has_outdated_targets(state: &State, node: &Node) -> bool {
     node.status.state == NodeState::Down && is_daemon_away(node) && is_watched(state, node)
 }
 
-/// The other services that share a network with this one's running tasks, and run on this node and on none that has a daemon.
-fn closed_off_services<'a>(view: &ServiceView<'a>, node: &Node) -> Vec<&'a Service> {
+/// The closed-off nodes on the networks of these tasks. A node appears once for each network.
+fn closed_off_neighbors<'a>(
+    view: &ServiceView<'a>,
+    tasks: impl IntoIterator<Item = &'a Task>,
+) -> impl Iterator<Item = &'a Node> {
+    let networks: BTreeSet<_> = tasks.into_iter().flat_map(|task| view.state.user_networks(task)).collect();
+    let nodes = networks.into_iter().flat_map(|network| view.state.callers_on(&network));
+    nodes.filter(|node| is_closed_off(view.state, node, view.now_ms))
+}
+
+/// The services that the running tasks may depend on, and that new tasks could not reach, each with one of its nodes.
+fn closed_off_services<'a>(view: &ServiceView<'a>) -> Vec<(&'a Service, &'a Node)> {
     let state = view.state;
-    let is_serving = |task: &&Task| task.wanted && task.is_running();
-    let is_reachable =
-        |task: &Task| task.node != node.id && !view.is_lost(task) && absent_node(view, task).is_none();
-    let own = state.tasks_of(&view.service.id).filter(is_serving).find(|task| !view.is_lost(task));
-    let Some(own) = own else { return Vec::new() };
-    state
-        .tasks_on(&node.id)
-        .filter(is_serving)
-        .filter(|task| task.service != own.service && state.share_network(task, own))
-        .filter_map(|task| state.service(&task.service))
+    let Some(own) = serving(state, view.service).find(|task| !view.is_lost(task)) else { return Vec::new() };
+    let tasks = closed_off_neighbors(view, [own]).flat_map(|node| state.tasks_on(&node.id));
+    let others: BTreeSet<_> = tasks.map(|task| task.service).filter(|id| *id != own.service).collect();
+    others
+        .iter()
+        .filter_map(|id| state.service(id))
         .filter(|service| !service.spec.mode.is_job())
-        .filter(|service| !state.tasks_of(&service.id).filter(is_serving).any(is_reachable))
+        .filter_map(|service| Some((service, closed_off_home(view, service, own)?)))
         .collect()
+}
+
+/// A closed-off node on which `caller` reaches the service, unless another node with a daemon runs it too. One in its grace is preferred.
+fn closed_off_home<'a>(view: &ServiceView<'a>, service: &Service, caller: &Task) -> Option<&'a Node> {
+    let state = view.state;
+    let mut reachable =
+        serving(state, service).filter(|task| !view.is_lost(task) && absent_node(view, task).is_none());
+    // This node may still await its probe.
+    let only = reachable.next().map(|task| task.node);
+    if reachable.any(|task| Some(task.node) != only) {
+        return None;
+    }
+    serving(state, service)
+        .filter(|task| only.is_none_or(|node| node == task.node) && state.share_network(task, caller))
+        .filter_map(|task| state.node(&task.node))
+        .filter(|node| is_closed_off(state, node, view.now_ms))
+        .min_by_key(|node| (!is_in_grace(node, view.now_ms), node.id))
+}
+
+fn serving<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Task> + use<'a> {
+    state.tasks_of(&service.id).filter(|task| task.wanted && task.is_running())
 }
 
 /// True if the caller's container names the other, as in `DATABASE_URL=postgres://db/shop`, or if the name may be where the planner
@@ -159,10 +220,13 @@ pub fn wait_for_service(service: &Service, node: &Node) -> Blocked {
     Blocked::new(WaitCause::Daemon, Prospect::Soon, reason)
 }
 
-fn wait_for_caller(node: &Node) -> Blocked {
+/// A drain is suggested only once the node's replicas have left. It would stop those that cannot, such as a database.
+fn wait_for_caller(state: &State, node: &Node) -> Blocked {
+    let is_unique = |task: &Task| task.slot_id().node().is_none() || !task.volumes.is_empty();
+    let has_replicas = state.tasks_on(&node.id).any(|task| task.is_live() && is_unique(task));
+    let alternative = if has_replicas { "" } else { ", or drain the node to continue without it" };
     let reason = format!(
-        "waiting for swarmd on {} to return: that node may still send connections to the previous task; start swarmd, or drain \
-         the node to continue without it",
+        "waiting for swarmd on {} to return: that node may still send connections to the previous task; start swarmd{alternative}",
         node.hostname
     );
     Blocked::new(WaitCause::Daemon, Prospect::Soon, reason)

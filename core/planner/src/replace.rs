@@ -35,7 +35,7 @@ pub struct Replacer<'v, 'a> {
     /// Read from the service's document when a drain first needs it.
     moves_stop_first: OnceCell<bool>,
     failing_nodes: OnceCell<FailingNodes>,
-    absent_nodes: OnceCell<AbsentNodes<'a>>,
+    absent_nodes: AbsentNodes<'v, 'a>,
     /// Found when a drain or a rebalance first wants to stop a running task.
     unstable: Option<UnstableSlots>,
     is_any_stopping: bool,
@@ -51,7 +51,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
             steps: Steps::default(),
             moves_stop_first: OnceCell::new(),
             failing_nodes: OnceCell::new(),
-            absent_nodes: OnceCell::new(),
+            absent_nodes: AbsentNodes::of(view),
             unstable: None,
             is_any_stopping: view.is_any_stopping(),
         }
@@ -75,12 +75,12 @@ impl<'v, 'a> Replacer<'v, 'a> {
             Some((old, Replacement::Evicted)) if !old.is_running() => self.stop([old]),
             _ if target.awaits_hook => self.hold_for_hook(target, new)?,
             Some(_) if new.is_held && self.was_held_only_for_hook(target, new) => {
-                self.absent_nodes().check_dependencies()?;
+                self.absent_nodes.check_dependencies()?;
                 self.release(target, new)?
             }
             Some((old, _)) if new.is_held => self.make_way(target, new, old)?,
             None if new.is_held => {
-                self.absent_nodes().check_likely_dependencies(self.view)?;
+                self.absent_nodes.check_likely_dependencies()?;
                 self.release(target, new)?
             }
             Some((old, _)) if self.pace.has_run_for_monitor(new) => {
@@ -93,7 +93,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
             }
             _ if !new.is_running()
                 && new.status.has_running_container()
-                && self.absent_nodes().is_any_closed_off =>
+                && self.absent_nodes.has_closed_off_neighbor() =>
             {
                 check_admission(self.view.state, new, self.view.now_ms)?;
             }
@@ -161,7 +161,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
 
     /// True if the task may stop without a replacement. Otherwise it is noted as waiting.
     pub fn may_drop(&mut self, task: &Task) -> bool {
-        let Err(blocked) = self.absent_nodes().check_callers(self.view, task) else { return true };
+        let Err(blocked) = self.absent_nodes.check_callers(task) else { return true };
         let waiting = Waiting::new(blocked, self.view.service.updated_ms);
         self.steps.waiting.push(Waiting { slot: Some(task.slot_id()), task: Some(task.id), ..waiting });
         false
@@ -201,9 +201,9 @@ impl<'v, 'a> Replacer<'v, 'a> {
             return Ok(());
         }
         if target.tasks.is_old_serving() || target.awaits_hook {
-            self.absent_nodes().check_dependencies()?;
+            self.absent_nodes.check_dependencies()?;
         } else {
-            self.absent_nodes().check_likely_dependencies(self.view)?;
+            self.absent_nodes.check_likely_dependencies()?;
         }
         // A task that has to leave its node and does not run stops at once, so that its attempts count for the next one.
         let idle_evicted = target.old_if(Replacement::Evicted).filter(|old| !old.is_running());
@@ -258,7 +258,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
     /// The steps run on the held task's node, once the task could start there. So a version that cannot run migrates nothing.
     fn hold_for_hook(&mut self, target: &Target<'v, 'a>, held: &'a Task) -> Result<(), Blocked> {
         volumes::check_not_moving(self.view, held.node, &held.volumes)?;
-        self.absent_nodes().check_dependencies()?;
+        self.absent_nodes.check_dependencies()?;
         check_prerequisites(self.view.state, self.view.service, self.view.now_ms)?;
         if self.is_prepared(held) && held.status.data.missing.is_none() {
             self.steps.prepared_for_hook = Some(held);
@@ -306,9 +306,9 @@ impl<'v, 'a> Replacer<'v, 'a> {
 
     fn check_dispensable(&self, old: &Task) -> Result<(), Blocked> {
         if old.is_running() {
-            self.absent_nodes().check_dependencies()?;
+            self.absent_nodes.check_dependencies()?;
         }
-        self.absent_nodes().check_callers(self.view, old)
+        self.absent_nodes.check_callers(old)
     }
 
     /// A task that is held for its hook only pulls its image, and an earlier container has no prerequisites.
@@ -318,10 +318,6 @@ impl<'v, 'a> Replacer<'v, 'a> {
             return Ok(());
         }
         check_prerequisites(self.view.state, service, self.view.now_ms)
-    }
-
-    fn absent_nodes(&self) -> &AbsentNodes<'a> {
-        self.absent_nodes.get_or_init(|| AbsentNodes::of(self.view))
     }
 
     fn release(&mut self, target: &Target<'v, 'a>, held: &Task) -> Result<(), Blocked> {

@@ -98,7 +98,7 @@ fn await_replacement(state: &State, record: &VolumeMove, old: &Task, now_ms: u64
     {
         Some(new) if new.status.is_prepared => {
             let view = ServiceView::new(state, service, now_ms);
-            let blocked = AbsentNodes::of(&view).check_callers(&view, old).err()?;
+            let blocked = AbsentNodes::of(&view).check_callers(old).err()?;
             return Some(MoveAction::Wait { reason: blocked.reason, limit_ms: PHASE_MS });
         }
         Some(new) if new.status.data.missing.is_some() => return Some(abort(&new.status.message)),

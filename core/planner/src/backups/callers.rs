@@ -25,7 +25,7 @@ pub fn obstacle_to_stop(state: &State, restore: &VolumeRestore, now_ms: u64) -> 
 fn absent_caller(state: &State, service: &Service, now_ms: u64) -> Option<String> {
     let view = ServiceView::new(state, service, now_ms);
     let absent = AbsentNodes::of(&view);
-    let blocked = state.tasks_of(&service.id).find_map(|task| absent.check_callers(&view, task).err())?;
+    let blocked = state.tasks_of(&service.id).find_map(|task| absent.check_callers(task).err())?;
     Some(blocked.reason)
 }
 

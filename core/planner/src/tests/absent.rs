@@ -113,6 +113,40 @@ fn update_keeps_the_targets_of_a_live_host_unless_it_is_drained() {
 }
 
 #[test]
+fn drain_is_not_suggested_for_the_node_of_a_database() {
+    for has_database in [true, false] {
+        let mut cluster = Cluster::new();
+        cluster.create(1, published(replicated(1)));
+        cluster.settle();
+        cluster.create(2, with_volume("db", 1, "data"));
+        cluster.settle();
+        let old = cluster.live(1)[0].id;
+        let away = if has_database { cluster.node_of(2) } else { 4 };
+        cluster.begin_grace(away);
+        cluster.update(1, |spec| spec.template = "new".into());
+        for _minute in 0..3 {
+            cluster.assert_awaits_daemon(away, old);
+            assert_eq!(cluster.reasons(1).concat().contains("drain"), !has_database);
+        }
+    }
+}
+
+#[test]
+fn only_nodes_that_left_after_a_task_was_created_call_it() {
+    for (earlier, later) in [(3, 4), (4, 3)] {
+        let mut cluster = Cluster::new();
+        cluster.begin_grace(earlier);
+        cluster.now_ms += 1_000;
+        cluster.create(1, published(replicated(1)));
+        cluster.settle_for_now();
+        let tasks = [cluster.live(1)[0].id];
+        assert!(!has_absent_caller(&cluster.state, &tasks, cluster.now_ms));
+        cluster.begin_grace(later);
+        assert!(has_absent_caller(&cluster.state, &tasks, cluster.now_ms));
+    }
+}
+
+#[test]
 fn stopping_task_waits_for_a_down_node_only_in_its_grace() {
     let mut cluster = Cluster::new();
     cluster.create(1, published(replicated(1)));

@@ -48,14 +48,25 @@ impl State {
             .any(|network| self.indices.predefined.contains(&network) || self.has_endpoint_on(node, &network))
     }
 
-    /// True if the tasks have a network in common, other than the ingress network.
-    pub fn share_network(&self, one: &Task, other: &Task) -> bool {
-        let mut own =
-            self.attached_networks(one).filter(|network| !self.indices.predefined.contains(network));
-        own.any(|network| self.attached_networks(other).any(|theirs| theirs == network))
+    /// The nodes that may send connections to the tasks on this network.
+    pub fn callers_on(&self, network: &NetworkId) -> Vec<&Node> {
+        if self.indices.predefined.contains(network) {
+            return self.nodes().collect();
+        }
+        self.nodes_on(network).filter_map(|id| self.node(&id)).collect()
     }
 
-    fn attached_networks(&self, task: &Task) -> impl Iterator<Item = NetworkId> {
+    /// True if the tasks have a network in common, other than the ingress network.
+    pub fn share_network(&self, one: &Task, other: &Task) -> bool {
+        self.user_networks(one).any(|network| self.attached_networks(other).any(|theirs| theirs == network))
+    }
+
+    /// The task's networks, other than the ingress network.
+    pub fn user_networks(&self, task: &Task) -> impl Iterator<Item = NetworkId> {
+        self.attached_networks(task).filter(|network| !self.indices.predefined.contains(network))
+    }
+
+    pub fn attached_networks(&self, task: &Task) -> impl Iterator<Item = NetworkId> {
         task.endpoints.iter().filter_map(|id| self.endpoint(id)).map(|endpoint| endpoint.network)
     }
 
