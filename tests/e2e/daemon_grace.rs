@@ -3,7 +3,9 @@
 mod slow {
     use crate::services::{all_run, container_of, form, swarm, wait_for_engines};
     use anyhow::{Result, ensure};
+    use swarm_model::HAND_OVER_WAIT;
     use swarm_tests::docker::{Engine, IMAGE};
+    use swarm_tests::poll::pause;
     use swarm_tests::{Host, Setup, eventually, scenario};
 
     /// Runs a task on `node` that could move to `manager`, and returns its container.
@@ -105,6 +107,35 @@ mod slow {
             h2.thaw()?;
             all_run(h1, "web", 2).map(drop)
         });
+    }
+
+    #[test]
+    fn stopping_task_runs_until_an_absent_node_knows_of_its_stop() {
+        scenario(Setup::hosts(2), |w| {
+            let engines = form(w, 2)?;
+            let h1 = w.host(1);
+            let h2 = w.host(2);
+            let create = "docker service create -d --no-resolve-image --stop-grace-period 0s --name web";
+            let flags = "--replicas 2 -p 8080:80 --constraint node.hostname==h1";
+            swarm(h1, &format!("{create} {flags} {IMAGE} httpd -f"))?.ok()?;
+            all_run(h1, "web", 2)?;
+            // The leader stops the task before it notices this.
+            h2.freeze()?;
+            h1.ctl("service scale --detach web=1")?.ok()?;
+            wait_until_down(h2, h1)?;
+            pause(HAND_OVER_WAIT);
+            ensure_containers(&engines[0], 2)?;
+            let tasks = h1.ctl("service ps web")?.ok()?;
+            ensure!(tasks.contains("waiting for swarmd on h2"), "{tasks}");
+            h2.thaw()?;
+            eventually("the task stops", || ensure_containers(&engines[0], 1))
+        });
+    }
+
+    fn ensure_containers(engine: &Engine<'_>, count: usize) -> Result<()> {
+        let running = engine.docker("ps -q")?.ok()?;
+        ensure!(running.lines().count() == count, "expected {count} containers: {running}");
+        Ok(())
     }
 
     #[test]

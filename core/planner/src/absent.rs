@@ -1,7 +1,7 @@
 //! Decides how replacements treat a node without its daemon. Its containers run, but it cannot start or stop one, or learn of new targets.
 
 use crate::grace::is_watched;
-use crate::lost::{is_daemon_away, is_in_grace, is_node_lost};
+use crate::lost::{is_daemon_away, is_in_grace, is_node_lost, is_task_lost};
 use crate::obstacle::{Blocked, Prospect, WaitCause};
 use crate::slots::{ServiceView, SlotView};
 use crate::{anonymous, volumes};
@@ -46,12 +46,12 @@ impl<'v, 'a> AbsentNodes<'v, 'a> {
     /// The same for a slot in which nothing runs. Waiting costs a replica there, so after the grace it takes a sign of a dependency.
     pub fn check_likely_dependencies(&self) -> Result<(), Blocked> {
         let view = self.view;
-        let is_awaited = |(service, node): &&(&Service, &Node)| {
+        let is_needed = |(service, node): &&(&Service, &Node)| {
             is_in_grace(node, view.now_ms) || is_likely_dependency(&view.service.spec, &service.spec)
         };
         self.closed_off()
             .iter()
-            .find(is_awaited)
+            .find(is_needed)
             .map_or(Ok(()), |(service, node)| Err(wait_for_service(service, node)))
     }
 
@@ -61,7 +61,7 @@ impl<'v, 'a> AbsentNodes<'v, 'a> {
         if !old.is_running() || self.view.is_lost(old) {
             return Ok(());
         }
-        let is_absent = |node: &Node| is_closed_off(state, node, now_ms) && !is_given_up(node, now_ms);
+        let is_absent = |node: &Node| is_awaited(state, node, now_ms);
         let callers =
             self.callers.get_or_init(|| Callers::find(state, state.tasks_of(&service.id), is_absent));
         callers.of(state, old).map_or(Ok(()), |node| Err(wait_for_caller(state, node)))
@@ -100,13 +100,28 @@ pub fn has_absent_caller(state: &State, tasks: &[TaskId], now_ms: u64) -> bool {
     tasks.any(|task| callers.of(state, task).is_some())
 }
 
+/// Those of these stopping tasks whose hand-over has to pause, each with a node that went away before it learned of the stop. A service's
+/// last task and one with a volume are not among them: nothing serves in their place until they have exited.
+pub fn paused_hand_overs<'a>(state: &'a State, tasks: &[TaskId], now_ms: u64) -> BTreeMap<TaskId, &'a Node> {
+    let runs = |task: &Task| task.is_running() && !is_task_lost(state, task, now_ms);
+    let tasks = tasks
+        .iter()
+        .filter_map(|id| state.task(id))
+        .filter(|task| task.hands_over && runs(task) && task.volumes.is_empty());
+    let callers = Callers::find(state, tasks.clone(), |node| is_awaited(state, node, now_ms));
+    let called = tasks.filter_map(|task| Some((task, callers.of(state, task)?)));
+    let mut services: BTreeSet<_> = called.clone().map(|(task, _)| task.service).collect();
+    services.retain(|id| state.service(id).is_some_and(|service| serving(state, service).any(runs)));
+    called.filter(|(task, _)| services.contains(&task.service)).map(|(task, node)| (task.id, node)).collect()
+}
+
 fn informed_until(node: &Node) -> u64 {
     if node.status.state == NodeState::Ready { u64::MAX } else { node.status.since_ms }
 }
 
 /// With a drain, the operator says that the cluster may continue without the node.
-fn is_given_up(node: &Node, now_ms: u64) -> bool {
-    node.is_drained() && is_node_lost(node, now_ms)
+fn is_awaited(state: &State, node: &Node, now_ms: u64) -> bool {
+    is_closed_off(state, node, now_ms) && !(node.is_drained() && is_node_lost(node, now_ms))
 }
 
 /// True if the node's containers may run without a daemon. Only probes tell a host that has failed from one that lacks its daemon.
@@ -221,7 +236,7 @@ pub fn wait_for_service(service: &Service, node: &Node) -> Blocked {
 }
 
 /// A drain is suggested only once the node's replicas have left. It would stop those that cannot, such as a database.
-fn wait_for_caller(state: &State, node: &Node) -> Blocked {
+pub fn wait_for_caller(state: &State, node: &Node) -> Blocked {
     let is_unique = |task: &Task| task.slot_id().node().is_none() || !task.volumes.is_empty();
     let has_replicas = state.tasks_on(&node.id).any(|task| task.is_live() && is_unique(task));
     let alternative = if has_replicas { "" } else { ", or drain the node to continue without it" };

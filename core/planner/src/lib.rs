@@ -71,7 +71,7 @@ mod volume_move;
 mod volumes;
 mod waiting;
 
-pub use absent::{has_absent_caller, has_outdated_targets};
+pub use absent::{has_absent_caller, has_outdated_targets, paused_hand_overs};
 pub use admission::{Dependency, awaited_dependencies};
 pub use certificates::{
     AcmeSettings, CertificateStep, HostPlan, OrderError, SiteWatch, begin_attempt, plan_certificates,

@@ -51,6 +51,7 @@ impl<'v, 'a> Pass<'v, 'a> {
         targets.into_iter().for_each(|target| pass.advance_slot(target));
         surplus::remove(view, &mut pass.replacer);
         pass.replacer.keep_called_tasks();
+        pass.replacer.note_paused_hand_overs();
         pass.note_missing_nodes();
         // A failure still counts when the node of a global slot is lost or drained afterward.
         let failed = view.surplus.iter().filter(|slot| slot.id.node().is_some() && has_failed(view, slot));

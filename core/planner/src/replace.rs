@@ -7,7 +7,7 @@
 //! So no running task is stopped for a replacement that has no node or no image. Nodes and managers below `SLOTS_LEVEL` cannot hold a
 //! task; with them, the old task stops once a node is known, and the new one is placed after it has exited.
 
-use crate::absent::{AbsentNodes, check_can_stop};
+use crate::absent::{AbsentNodes, check_can_stop, paused_hand_overs, wait_for_caller};
 use crate::admission::check_admission;
 use crate::budget::{Budget, Stage};
 use crate::classify::{Replacement, SlotTasks, keeps_failing};
@@ -21,6 +21,7 @@ use crate::steps::Steps;
 use crate::target::Target;
 use crate::unstable::UnstableSlots;
 use crate::volumes;
+use alloc::vec::Vec;
 use core::cell::OnceCell;
 use swarm_model::{SlotResult, Task, UpdateOrder};
 use swarm_services::moves_stop_first;
@@ -162,9 +163,23 @@ impl<'v, 'a> Replacer<'v, 'a> {
     /// True if the task may stop without a replacement. Otherwise it is noted as waiting.
     pub fn may_drop(&mut self, task: &Task) -> bool {
         let Err(blocked) = self.absent_nodes.check_callers(task) else { return true };
+        self.note_waiting(task, blocked);
+        false
+    }
+
+    pub fn note_paused_hand_overs(&mut self) {
+        let ServiceView { state, now_ms, wanted, surplus, .. } = self.view;
+        let tasks = wanted.iter().chain(surplus).flat_map(|slot| &slot.tasks).filter(|task| task.hands_over);
+        let ids: Vec<_> = tasks.clone().map(|task| task.id).collect();
+        let paused = paused_hand_overs(state, &ids, *now_ms);
+        for (task, node) in tasks.filter_map(|task| Some((task, paused.get(&task.id)?))) {
+            self.note_waiting(task, wait_for_caller(state, node));
+        }
+    }
+
+    fn note_waiting(&mut self, task: &Task, blocked: Blocked) {
         let waiting = Waiting::new(blocked, self.view.service.updated_ms);
         self.steps.waiting.push(Waiting { slot: Some(task.slot_id()), task: Some(task.id), ..waiting });
-        false
     }
 
     /// A finished slot gets no new task. If a replacement has given up, the task that it should replace keeps running.

@@ -1,9 +1,9 @@
-//! Decides how long a node holds back a task's stop signal. The leader normally ends the hand-over sooner.
+//! Decides how long a node holds back a task's stop signal. Only in a cluster with older managers does it end a hand-over itself.
 
 use core::time::Duration;
 use swarm_model::{
-    AssignedTask, HAND_OVER_LEVEL, HAND_OVER_WAIT, NodeAssignment, OPEN_REQUESTS_LEVEL, OPEN_REQUESTS_WAIT,
-    SHORT_HAND_OVER_WAIT,
+    AssignedTask, CRASH_GRACE_LEVEL, HAND_OVER_LEVEL, HAND_OVER_WAIT, NodeAssignment, OPEN_REQUESTS_LEVEL,
+    OPEN_REQUESTS_WAIT, SHORT_HAND_OVER_WAIT,
 };
 
 /// The node's limit depends on what the leader waits for before it ends the hand-over.
@@ -12,8 +12,11 @@ pub enum StopDelay {
     /// Below `HAND_OVER_LEVEL`, no leader ends a hand-over.
     #[default]
     Fixed,
+    /// The leader waits for acknowledgments, for a limited time.
     Acknowledgments,
-    /// Also the requests of the task's routes.
+    /// The leader also waits for absent nodes, so the node has no limit.
+    Callers,
+    /// The same, and then for the requests of the task's routes.
     OpenRequests,
 }
 
@@ -23,20 +26,27 @@ impl StopDelay {
         let is_routed = endpoints.any(|endpoint| endpoint.route_target.is_some());
         match assigned.settings.feature_level {
             OPEN_REQUESTS_LEVEL.. if is_routed => Self::OpenRequests,
+            CRASH_GRACE_LEVEL.. => Self::Callers,
             HAND_OVER_LEVEL.. => Self::Acknowledgments,
             _ => Self::Fixed,
         }
     }
 
-    /// When the current part of the wait ends, and the task's message until then. `None` once the signal is due.
-    pub(crate) fn stage(self, waited: Duration) -> Option<(Duration, &'static str)> {
+    /// When the current part of the wait ends, if it has a limit, and the task's message until then. `None` once the signal is due.
+    pub(crate) fn stage(self, waited: Duration) -> Option<(Option<Duration>, &'static str)> {
         let (limit, message) = match self {
-            Self::Acknowledgments => (HAND_OVER_WAIT, "stopping"),
+            Self::Acknowledgments | Self::Callers => (HAND_OVER_WAIT, "stopping"),
             Self::OpenRequests if waited >= SHORT_HAND_OVER_WAIT => {
                 (OPEN_REQUESTS_WAIT, "waiting for open requests to finish")
             }
             Self::OpenRequests | Self::Fixed => (SHORT_HAND_OVER_WAIT, "stopping"),
         };
-        (waited < limit).then_some((limit, message))
+        match self {
+            _ if waited < limit => Some((Some(limit), message)),
+            Self::Callers | Self::OpenRequests => {
+                Some((None, "waiting for a node that may still send it connections"))
+            }
+            Self::Fixed | Self::Acknowledgments => None,
+        }
     }
 }

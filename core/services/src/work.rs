@@ -414,7 +414,8 @@ impl TaskHistory {
         if task.hands_over
             && let Some((limit, message)) = self.stop_delay.stage(now.saturating_sub(since))
         {
-            return (Action::WaitUntil(since + limit), task.status.state, message.to_string());
+            let action = limit.map_or(Action::Wait, |limit| Action::WaitUntil(since + limit));
+            return (action, task.status.state, message.to_string());
         }
         self.is_signaled = true;
         (Action::Stop, task.status.state, "stopping".to_string())

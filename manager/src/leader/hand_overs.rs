@@ -8,14 +8,14 @@ use crate::rpc::acknowledgements::have_callers_acknowledged;
 use futures::StreamExt;
 use futures::future::join3;
 use futures::stream::FuturesUnordered;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::TaskId;
 use swarm_os::now_ms;
-use swarm_planner::has_absent_caller;
+use swarm_planner::{has_absent_caller, paused_hand_overs};
 use swarm_state::{Command, MAX_HAND_OVERS_PER_COMMAND, State};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 /// How many batches of tasks wait at a time, so that a slow node does not delay tasks on other networks. Further tasks join the next batch.
@@ -57,14 +57,20 @@ async fn finish_hand_overs(ctx: &ManagerContext, requests: &RequestWatch<'_>) {
         }
         if batches.len() < MAX_BATCHES && leader_now(&ctx.raft) == Leader::Here {
             let is_new = |task: &TaskId| !tasks_in_progress.contains(task) && !requests.contains(task);
-            let groups =
-                ctx.replica.read(|state| state.by_hand_over_wait(state.tasks_handing_over().filter(is_new)));
+            let groups = ctx.replica.read(|state| new_batches(state, is_new));
             for (wait, tasks) in groups {
                 tasks_in_progress.extend(tasks.iter().copied());
                 batches.push(finish_batch(ctx, requests, tasks, wait));
             }
         }
     }
+}
+
+/// A paused hand-over takes no batch, so that it delays no others. It gets its full time once the node is back.
+fn new_batches(state: &State, is_new: impl Fn(&TaskId) -> bool) -> BTreeMap<Duration, Vec<TaskId>> {
+    let tasks: Vec<TaskId> = state.tasks_handing_over().filter(is_new).collect();
+    let paused = paused_hand_overs(state, &tasks, now_ms());
+    state.by_hand_over_wait(tasks.into_iter().filter(|task| !paused.contains_key(task)))
 }
 
 /// Waits for the nodes and records the hand-overs, or passes them on to `requests`. Returns `tasks`, also after a failure, so that
@@ -76,11 +82,12 @@ async fn finish_batch(
     wait: Duration,
 ) -> Vec<TaskId> {
     let begun = Instant::now();
-    if timeout(wait, wait_for_nodes(ctx, &tasks)).await.is_err() {
-        tracing::info!(
-            tasks = tasks.len(),
-            "a node has not acknowledged rules without stopping tasks in time"
-        );
+    tokio::select! {
+        () = wait_for_nodes(ctx, &tasks) => {}
+        () = wait_for_pause(ctx, &tasks) => return tasks,
+        () = sleep(wait) => {
+            tracing::info!(tasks = tasks.len(), "a node has not acknowledged rules without stopping tasks in time");
+        }
     }
     let without_requests = requests.add(&tasks, begun);
     record(ctx, &without_requests).await;
@@ -109,6 +116,12 @@ async fn wait_for_nodes(ctx: &ManagerContext, tasks: &[TaskId]) {
     let revision = ctx.replica.read(State::revision);
     let awaits_daemon = || ctx.replica.read(|state| has_absent_caller(state, tasks, now_ms()));
     while awaits_daemon() || !have_callers_acknowledged(ctx, revision, tasks).await {
+        sleep(ASK_AGAIN).await;
+    }
+}
+
+async fn wait_for_pause(ctx: &ManagerContext, tasks: &[TaskId]) {
+    while ctx.replica.read(|state| paused_hand_overs(state, tasks, now_ms()).is_empty()) {
         sleep(ASK_AGAIN).await;
     }
 }

@@ -5,7 +5,7 @@ use super::drains::on_h1;
 use super::hooks::read;
 use super::volumes::with_volume;
 use super::*;
-use crate::absent::{has_absent_caller, is_likely_dependency};
+use crate::absent::{has_absent_caller, is_likely_dependency, paused_hand_overs};
 use alloc::sync::Arc;
 use swarm_model::{STACK_LABEL, SecretOrConfigKind, SecretOrConfigRef};
 
@@ -143,6 +143,32 @@ fn only_nodes_that_left_after_a_task_was_created_call_it() {
         assert!(!has_absent_caller(&cluster.state, &tasks, cluster.now_ms));
         cluster.begin_grace(later);
         assert!(has_absent_caller(&cluster.state, &tasks, cluster.now_ms));
+    }
+}
+
+#[test]
+fn hand_over_pauses_for_a_live_host_while_another_task_serves() {
+    let endings: [fn(&mut Cluster); 4] = [
+        |cluster| cluster.connect(4),
+        |cluster| cluster.end_grace(4),
+        |cluster| cluster.set_availability(4, Availability::Drain),
+        |cluster| drop(cluster.ask(Command::StopTasks(vec![cluster.live(1)[0].id]))),
+    ];
+    for end in endings {
+        let mut cluster = Cluster::new();
+        cluster.create(1, published(replicated(2)));
+        cluster.settle();
+        let tasks = [cluster.live(1)[0].id];
+        let is_paused =
+            |cluster: &Cluster| !paused_hand_overs(&cluster.state, &tasks, cluster.now_ms).is_empty();
+        cluster.ask(Command::StopTasks(tasks.to_vec()));
+        assert!(!is_paused(&cluster));
+        cluster.begin_grace(4);
+        cluster.now_ms += 600_000;
+        assert!(is_paused(&cluster));
+        assert!(cluster.reasons(1).concat().contains("swarmd on h4 to return"));
+        end(&mut cluster);
+        assert!(!is_paused(&cluster));
     }
 }
 

@@ -141,17 +141,18 @@ fn a_task_stops_once_others_have_taken_over_its_connections() {
 }
 
 #[test]
-fn task_with_routes_stops_when_the_leader_says_so_or_after_thirty_seconds() {
+fn task_stops_only_when_the_leader_says_so() {
     let running = container("a", ContainerState::Running(Health::Healthy));
     let policy = RestartPolicy::default();
     let waiting = AssignedTask { wanted: false, hands_over: true, ..task() };
     let released = AssignedTask { hands_over: false, ..waiting.clone() };
-    for (task, second) in [(&released, 4), (&waiting, 31)] {
-        let mut history = TaskHistory { stop_delay: StopDelay::OpenRequests, ..TaskHistory::default() };
-        history.next(&waiting, &policy, Some(&running), SECOND);
-        let (action, _) = history.next(&waiting, &policy, Some(&running), SECOND * 3);
-        assert_eq!(action, Action::WaitUntil(SECOND * 31));
-        assert_eq!(history.next(task, &policy, Some(&running), SECOND * second).0, Action::Stop);
+    for (stop_delay, next_message) in [(StopDelay::Callers, 11), (StopDelay::OpenRequests, 31)] {
+        let mut history = TaskHistory { stop_delay, ..TaskHistory::default() };
+        let mut action = |task, second| history.next(task, &policy, Some(&running), SECOND * second).0;
+        action(&waiting, 1);
+        assert_eq!(action(&waiting, 3), Action::WaitUntil(SECOND * next_message));
+        assert_eq!(action(&waiting, 600), Action::Wait);
+        assert_eq!(action(&released, 601), Action::Stop);
     }
 }
 

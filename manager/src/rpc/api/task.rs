@@ -20,7 +20,9 @@ pub fn to_message(state: &State, task: &Task, hold_reasons: &BTreeMap<TaskId, St
             "preparing"
         };
         status.message = hold_reasons.get(&task.id).map_or(default_message, String::as_str).to_owned();
-    } else if let Some(reason) = hold_reasons.get(&task.id).filter(|_| status.message.is_empty()) {
+    } else if let Some(reason) =
+        hold_reasons.get(&task.id).filter(|_| status.message.is_empty() || task.hands_over)
+    {
         status.message.clone_from(reason);
     }
     let endpoints = task.endpoints.iter().filter_map(|id| state.endpoint(id));
