@@ -1,15 +1,16 @@
 //! Decides how replacements treat a node without its daemon. Its containers run, but it cannot start or stop one, or learn of new targets.
 
+use crate::callers::{Callers, is_awaited, wait_for_caller};
 use crate::grace::is_watched;
-use crate::lost::{is_daemon_away, is_in_grace, is_node_lost, is_task_lost};
+use crate::lost::{is_daemon_away, is_in_grace};
 use crate::obstacle::{Blocked, Prospect, WaitCause};
 use crate::slots::{ServiceView, SlotView};
 use crate::{anonymous, volumes};
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec::Vec;
 use core::cell::OnceCell;
-use swarm_model::{DnsName, NetworkId, Node, NodeState, Service, StoredSpec, Task, TaskId, stack_name};
+use swarm_model::{DnsName, Node, NodeState, Service, StoredSpec, Task, stack_name};
 use swarm_services::{DataKind, data_left_behind, moves_stop_first};
 use swarm_state::State;
 
@@ -72,58 +73,6 @@ impl<'v, 'a> AbsentNodes<'v, 'a> {
     }
 }
 
-/// For each network, the absent node that left last. It knows every task that the others know.
-struct Callers<'a>(BTreeMap<NetworkId, &'a Node>);
-
-impl<'a> Callers<'a> {
-    fn find(
-        state: &'a State,
-        tasks: impl Iterator<Item = &'a Task>,
-        is_absent: impl Fn(&Node) -> bool,
-    ) -> Self {
-        let networks: BTreeSet<_> = tasks.flat_map(|task| state.attached_networks(task)).collect();
-        let absent = |network| state.callers_on(&network).into_iter().filter(|node| is_absent(node));
-        let last = |network| absent(network).max_by_key(|node| informed_until(node));
-        Self(networks.into_iter().filter_map(|network| Some((network, last(network)?))).collect())
-    }
-
-    fn of(&self, state: &State, task: &Task) -> Option<&'a Node> {
-        let mut nodes = state.attached_networks(task).filter_map(|network| self.0.get(&network).copied());
-        nodes.find(|node| task.created_ms <= informed_until(node))
-    }
-}
-
-/// True if a node that is expected back still sends connections to one of these stopping tasks.
-pub fn has_absent_caller(state: &State, tasks: &[TaskId], now_ms: u64) -> bool {
-    let mut tasks = tasks.iter().filter_map(|id| state.task(id));
-    let callers = Callers::find(state, tasks.clone(), |node| is_in_grace(node, now_ms));
-    tasks.any(|task| callers.of(state, task).is_some())
-}
-
-/// Those of these stopping tasks whose hand-over has to pause, each with a node that went away before it learned of the stop. A service's
-/// last task and one with a volume are not among them: nothing serves in their place until they have exited.
-pub fn paused_hand_overs<'a>(state: &'a State, tasks: &[TaskId], now_ms: u64) -> BTreeMap<TaskId, &'a Node> {
-    let runs = |task: &Task| task.is_running() && !is_task_lost(state, task, now_ms);
-    let tasks = tasks
-        .iter()
-        .filter_map(|id| state.task(id))
-        .filter(|task| task.hands_over && runs(task) && task.volumes.is_empty());
-    let callers = Callers::find(state, tasks.clone(), |node| is_awaited(state, node, now_ms));
-    let called = tasks.filter_map(|task| Some((task, callers.of(state, task)?)));
-    let mut services: BTreeSet<_> = called.clone().map(|(task, _)| task.service).collect();
-    services.retain(|id| state.service(id).is_some_and(|service| serving(state, service).any(runs)));
-    called.filter(|(task, _)| services.contains(&task.service)).map(|(task, node)| (task.id, node)).collect()
-}
-
-fn informed_until(node: &Node) -> u64 {
-    if node.status.state == NodeState::Ready { u64::MAX } else { node.status.since_ms }
-}
-
-/// With a drain, the operator says that the cluster may continue without the node.
-fn is_awaited(state: &State, node: &Node, now_ms: u64) -> bool {
-    is_closed_off(state, node, now_ms) && !(node.is_drained() && is_node_lost(node, now_ms))
-}
-
 /// True if the node's containers may run without a daemon. Only probes tell a host that has failed from one that lacks its daemon.
 pub fn is_closed_off(state: &State, node: &Node, now_ms: u64) -> bool {
     let awaits_probe = node.status.state == NodeState::Unknown && !node.announced_stop;
@@ -148,7 +97,7 @@ fn closed_off_neighbors<'a>(
 /// The services that the running tasks may depend on, and that new tasks could not reach, each with one of its nodes.
 fn closed_off_services<'a>(view: &ServiceView<'a>) -> Vec<(&'a Service, &'a Node)> {
     let state = view.state;
-    let Some(own) = serving(state, view.service).find(|task| !view.is_lost(task)) else { return Vec::new() };
+    let Some(own) = running(state, view.service).find(|task| !view.is_lost(task)) else { return Vec::new() };
     let tasks = closed_off_neighbors(view, [own]).flat_map(|node| state.tasks_on(&node.id));
     let others: BTreeSet<_> = tasks.map(|task| task.service).filter(|id| *id != own.service).collect();
     others
@@ -163,20 +112,20 @@ fn closed_off_services<'a>(view: &ServiceView<'a>) -> Vec<(&'a Service, &'a Node
 fn closed_off_home<'a>(view: &ServiceView<'a>, service: &Service, caller: &Task) -> Option<&'a Node> {
     let state = view.state;
     let mut reachable =
-        serving(state, service).filter(|task| !view.is_lost(task) && absent_node(view, task).is_none());
+        running(state, service).filter(|task| !view.is_lost(task) && absent_node(view, task).is_none());
     // This node may still await its probe.
     let only = reachable.next().map(|task| task.node);
     if reachable.any(|task| Some(task.node) != only) {
         return None;
     }
-    serving(state, service)
+    running(state, service)
         .filter(|task| only.is_none_or(|node| node == task.node) && state.share_network(task, caller))
         .filter_map(|task| state.node(&task.node))
         .filter(|node| is_closed_off(state, node, view.now_ms))
         .min_by_key(|node| (!is_in_grace(node, view.now_ms), node.id))
 }
 
-fn serving<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Task> + use<'a> {
+pub fn running<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Task> + use<'a> {
     state.tasks_of(&service.id).filter(|task| task.wanted && task.is_running())
 }
 
@@ -231,18 +180,6 @@ pub fn wait_for_service(service: &Service, node: &Node) -> Blocked {
     let reason = format!(
         "waiting for swarmd on {} to return: new tasks could not reach \"{}\" there; start swarmd, or remove the node",
         node.hostname, service.spec.name
-    );
-    Blocked::new(WaitCause::Daemon, Prospect::Soon, reason)
-}
-
-/// A drain is suggested only once the node's replicas have left. It would stop those that cannot, such as a database.
-pub fn wait_for_caller(state: &State, node: &Node) -> Blocked {
-    let is_unique = |task: &Task| task.slot_id().node().is_none() || !task.volumes.is_empty();
-    let has_replicas = state.tasks_on(&node.id).any(|task| task.is_live() && is_unique(task));
-    let alternative = if has_replicas { "" } else { ", or drain the node to continue without it" };
-    let reason = format!(
-        "waiting for swarmd on {} to return: that node may still send connections to the previous task; start swarmd{alternative}",
-        node.hostname
     );
     Blocked::new(WaitCause::Daemon, Prospect::Soon, reason)
 }

@@ -2,16 +2,15 @@
 //!
 //! A daemon can die between the plan that places a task and the assignment that tells of it. `absent` comes too late for that task.
 
-use crate::absent::{is_closed_off, is_likely_dependency, wait_for_service};
+use crate::absent::{is_closed_off, is_likely_dependency, running, wait_for_service};
 use crate::lost::{is_daemon_away, is_task_lost};
 use crate::obstacle::Blocked;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+use core::time::Duration;
 use swarm_model::{CRASH_GRACE_LEVEL, Node, NodeId, NodeState, Service, Task};
 use swarm_state::State;
 
-/// A node that is still Ready after this time has a daemon, so it is only slow to acknowledge.
-const ACKNOWLEDGE_WITHIN_MS: u64 = 10_000;
 /// A daemon may have died this long before its node got its current state.
 const UNNOTICED_MS: u64 = 60_000;
 /// Bounds the acknowledgments for one service. In a larger one, a single node gets few of the calls.
@@ -37,7 +36,7 @@ pub fn awaited_dependencies<'a>(state: &'a State, task: &Task, now_ms: u64) -> V
         .services()
         .filter(|service| service.id != own.id)
         .flat_map(|service| on_other_nodes(state, service, task, now_ms))
-        .filter(|found| may_be_unaware(found, endpoint.created_ms, now_ms))
+        .filter(|found| may_be_unaware(state, found, endpoint.created_ms, now_ms))
         .filter(|found| is_likely_dependency(&own.spec, &found.service.spec))
         .collect()
 }
@@ -50,12 +49,11 @@ pub fn check_admission(state: &State, task: &Task, now_ms: u64) -> Result<(), Bl
 }
 
 fn serving<'a>(state: &'a State, service: &'a Service, now_ms: u64) -> impl Iterator<Item = &'a Task> {
-    running(state, service).filter(move |task| !is_task_lost(state, task, now_ms))
+    servers(state, service).filter(move |task| !is_task_lost(state, task, now_ms))
 }
 
-fn running<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = &'a Task> {
-    let is_server = !service.spec.mode.is_job();
-    state.tasks_of(&service.id).filter(move |task| is_server && task.wanted && task.is_running())
+fn servers<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = &'a Task> {
+    running(state, service).filter(|_| !service.spec.mode.is_job())
 }
 
 fn on_other_nodes<'a>(
@@ -64,7 +62,7 @@ fn on_other_nodes<'a>(
     caller: &Task,
     now_ms: u64,
 ) -> impl Iterator<Item = Dependency<'a>> {
-    let callable = running(state, service).take(MAX_TASKS).filter(|task| state.share_network(task, caller));
+    let callable = servers(state, service).take(MAX_TASKS).filter(|task| state.share_network(task, caller));
     let mut ids: BTreeSet<NodeId> = callable.map(|task| task.node).collect();
     let is_only_node = ids.len() == 1;
     ids.remove(&caller.node);
@@ -89,11 +87,14 @@ fn unless_lost<'a>(
     Some(Dependency { service, node, manager })
 }
 
-fn may_be_unaware(dependency: &Dependency<'_>, created_ms: u64, now_ms: u64) -> bool {
+fn may_be_unaware(state: &State, dependency: &Dependency<'_>, created_ms: u64, now_ms: u64) -> bool {
     let status = &dependency.node.status;
     match status.state {
         // A daemon that has just returned needs that time too.
-        NodeState::Ready => now_ms.abs_diff(created_ms.max(status.since_ms)) < ACKNOWLEDGE_WITHIN_MS,
+        NodeState::Ready => {
+            Duration::from_millis(now_ms.abs_diff(created_ms.max(status.since_ms)))
+                < state.acknowledgment_wait()
+        }
         _ => status.since_ms.saturating_sub(created_ms) < UNNOTICED_MS,
     }
 }

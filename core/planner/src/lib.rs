@@ -15,7 +15,7 @@
 //!
 //! A scheduled job has `runs` instead of rollouts. `rebalance` chooses tasks for `replace` to move. `certificates` decides when to
 //! order the certificates of sites, and `image_cleanup` when to remove unused images. `release` has `swarm_release` decide for the leader.
-//! `grace` decides whether a node without a session keeps its tasks, and `absent` which replacements wait for it.
+//! `grace` decides whether a node without a session keeps its tasks, `absent` which replacements wait for it, and `callers` which stops do.
 //! `admission` names the nodes that must know a new task before it gets requests.
 //! `open_requests` decides when a stopping task has finished its requests. `backups` schedules backups, and plans restores.
 //!
@@ -30,6 +30,7 @@ mod adopt;
 mod anonymous;
 pub mod backups;
 mod budget;
+mod callers;
 mod certificates;
 mod choose;
 mod classify;
@@ -71,8 +72,9 @@ mod volume_move;
 mod volumes;
 mod waiting;
 
-pub use absent::{has_absent_caller, has_outdated_targets, paused_hand_overs};
+pub use absent::has_outdated_targets;
 pub use admission::{Dependency, awaited_dependencies};
+pub use callers::{has_absent_caller, paused_hand_overs};
 pub use certificates::{
     AcmeSettings, CertificateStep, HostPlan, OrderError, SiteWatch, begin_attempt, plan_certificates,
     record_failure, record_issue, renewal_time, retry_for_deploy,

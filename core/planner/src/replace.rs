@@ -7,9 +7,10 @@
 //! So no running task is stopped for a replacement that has no node or no image. Nodes and managers below `SLOTS_LEVEL` cannot hold a
 //! task; with them, the old task stops once a node is known, and the new one is placed after it has exited.
 
-use crate::absent::{AbsentNodes, check_can_stop, paused_hand_overs, wait_for_caller};
+use crate::absent::{AbsentNodes, check_can_stop};
 use crate::admission::check_admission;
 use crate::budget::{Budget, Stage};
+use crate::callers::{paused_hand_overs, wait_for_caller};
 use crate::classify::{Replacement, SlotTasks, keeps_failing};
 use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting, unavailability};
 use crate::pace::Pace;

@@ -126,8 +126,11 @@ impl Cluster {
     }
 
     fn connect(&mut self, n: u64) {
-        let AdmitNode { node, hostname, addr, data_path_addr, version, features, .. } =
-            admission(n, Role::Worker);
+        self.connect_at_level(n, FEATURE_LEVEL);
+    }
+
+    fn connect_at_level(&mut self, n: u64, features: u32) {
+        let AdmitNode { node, hostname, addr, data_path_addr, version, .. } = admission(n, Role::Worker);
         let (session, manager) = (id(n), id(0));
         self.ask(Command::RegisterNode(RegisterNode {
             node,

@@ -5,7 +5,8 @@ use super::drains::on_h1;
 use super::hooks::read;
 use super::volumes::with_volume;
 use super::*;
-use crate::absent::{has_absent_caller, is_likely_dependency, paused_hand_overs};
+use crate::absent::is_likely_dependency;
+use crate::callers::{has_absent_caller, paused_hand_overs};
 use alloc::sync::Arc;
 use swarm_model::{STACK_LABEL, SecretOrConfigKind, SecretOrConfigRef};
 
@@ -169,6 +170,20 @@ fn hand_over_pauses_for_a_live_host_while_another_task_serves() {
         assert!(cluster.reasons(1).concat().contains("swarmd on h4 to return"));
         end(&mut cluster);
         assert!(!is_paused(&cluster));
+    }
+}
+
+#[test]
+fn hand_over_does_not_pause_on_a_node_that_ends_it_anyway() {
+    for (level, features, paused) in [(12, 12, 1), (11, 12, 0), (12, 11, 0)] {
+        let mut cluster = Cluster::at_level(level);
+        cluster.create(1, constrained(published(replicated(2)), "node.hostname==h1"));
+        cluster.settle();
+        cluster.connect_at_level(1, features);
+        let tasks = [cluster.live(1)[0].id];
+        cluster.ask(Command::StopTasks(tasks.to_vec()));
+        cluster.begin_grace(4);
+        assert_eq!(paused_hand_overs(&cluster.state, &tasks, cluster.now_ms).len(), paused);
     }
 }
 

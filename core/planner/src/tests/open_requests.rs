@@ -2,6 +2,7 @@
 
 use super::*;
 use core::time::Duration;
+use swarm_services::StopDelay;
 
 /// Service 1 has a route, and its tasks run.
 fn routed(level: u32, replicas: u32) -> Cluster {
@@ -132,19 +133,22 @@ fn report_does_not_count_for_a_task_that_stopped_during_the_poll() {
 }
 
 #[test]
+fn node_limits_the_wait_once_all_tasks_of_a_route_stop() {
+    let mut leader = Leader::new(2);
+    let task = leader.stop_task();
+    let delay = |state: &State| {
+        let assigned = state.assigned(&state.task(&task).unwrap().node);
+        StopDelay::of(&assigned, &assigned.tasks[&task])
+    };
+    assert_eq!(delay(&leader.cluster.state), StopDelay::OpenRequests);
+    leader.stop_task();
+    assert_eq!(delay(&leader.cluster.state), StopDelay::HeldRequests);
+}
+
+#[test]
 fn older_edge_node_is_not_asked_and_keeps_the_last_task_from_waiting() {
     let mut leader = Leader::new(2);
-    let AdmitNode { node, hostname, addr, data_path_addr, version, .. } = admission(4, Role::Worker);
-    leader.cluster.ask(Command::RegisterNode(RegisterNode {
-        node,
-        session: id(4),
-        manager: id(0),
-        hostname,
-        addr,
-        data_path_addr,
-        version,
-        features: ROUTES_LEVEL,
-    }));
+    leader.cluster.connect_at_level(4, ROUTES_LEVEL);
     let first = leader.stop_task();
     assert_eq!(leader.poll(0, silent()), [first]);
     let last = leader.stop_task();

@@ -141,6 +141,18 @@ fn a_task_stops_once_others_have_taken_over_its_connections() {
 }
 
 #[test]
+fn last_task_of_a_route_stops_after_thirty_seconds_without_the_leader() {
+    let running = container("a", ContainerState::Running(Health::Healthy));
+    let task = AssignedTask { wanted: false, hands_over: true, ..task() };
+    let mut history = TaskHistory { stop_delay: StopDelay::HeldRequests, ..TaskHistory::default() };
+    let mut action =
+        |second| history.next(&task, &RestartPolicy::default(), Some(&running), SECOND * second).0;
+    action(1);
+    assert_eq!(action(30), Action::WaitUntil(SECOND * 31));
+    assert_eq!(action(31), Action::Stop);
+}
+
+#[test]
 fn task_stops_only_when_the_leader_says_so() {
     let running = container("a", ContainerState::Running(Health::Healthy));
     let policy = RestartPolicy::default();

@@ -11,7 +11,17 @@ use swarm_model::{
     SHORT_HAND_OVER_WAIT, Task, TaskId,
 };
 
+/// A silent node's session ends after four heartbeats at most. It is Unknown one later, and the leader needs a round to record that.
+const HEARTBEATS_UNTIL_UNKNOWN: u32 = 6;
+
 impl State {
+    /// How long a task waits for a Ready node to acknowledge its start or its stop. A node that is still Ready by then has a daemon.
+    pub fn acknowledgment_wait(&self) -> Duration {
+        let settings = self.cluster().map(|cluster| &cluster.settings);
+        let heartbeat_ms = settings.map_or(0, |settings| settings.heartbeat_of_each_ms(self.nodes().len()));
+        HAND_OVER_WAIT.max(Duration::from_millis(heartbeat_ms) * HEARTBEATS_UNTIL_UNKNOWN)
+    }
+
     /// The tasks that wait for `Command::FinishHandOvers`. Empty below `HAND_OVER_LEVEL`, where their nodes wait for a fixed time.
     pub fn tasks_handing_over(&self) -> impl Iterator<Item = TaskId> {
         let is_enabled = self.feature_level() >= HAND_OVER_LEVEL;
@@ -27,7 +37,7 @@ impl State {
         for task in tasks.filter_map(|id| self.task(&id)) {
             let can_wait = !*has_older_node && self.has_successor(task);
             groups
-                .entry(if can_wait { HAND_OVER_WAIT } else { SHORT_HAND_OVER_WAIT })
+                .entry(if can_wait { self.acknowledgment_wait() } else { SHORT_HAND_OVER_WAIT })
                 .or_default()
                 .push(task.id);
         }
@@ -48,7 +58,7 @@ impl State {
             .any(|network| self.indices.predefined.contains(&network) || self.has_endpoint_on(node, &network))
     }
 
-    /// The nodes that may send connections to the tasks on this network.
+    /// The nodes that may send connections to the tasks on this network. Every node forwards those to published ports.
     pub fn callers_on(&self, network: &NetworkId) -> Vec<&Node> {
         if self.indices.predefined.contains(network) {
             return self.nodes().collect();
@@ -73,18 +83,12 @@ impl State {
     /// The nodes that may send connections to these tasks, by the manager that has their session. Nodes that are down are left out.
     /// `None` if a node cannot acknowledge its rules, because it runs an older release or has just lost its session.
     pub fn nodes_to_acknowledge(&self, tasks: &[TaskId]) -> Option<BTreeMap<NodeId, Vec<NodeId>>> {
-        let endpoints = tasks.iter().filter_map(|id| self.task(id)).flat_map(|task| &task.endpoints);
-        let networks: BTreeSet<NetworkId> =
-            endpoints.filter_map(|id| self.endpoint(id)).map(|endpoint| endpoint.network).collect();
-        // Every node forwards connections to published ports.
-        let nodes: Vec<&Node> = if networks.is_disjoint(&self.indices.predefined) {
-            let ids: BTreeSet<NodeId> = networks.iter().flat_map(|network| self.nodes_on(network)).collect();
-            ids.iter().filter_map(|id| self.node(id)).collect()
-        } else {
-            self.nodes().collect()
-        };
+        let tasks = tasks.iter().filter_map(|id| self.task(id));
+        let networks: BTreeSet<NetworkId> = tasks.flat_map(|task| self.attached_networks(task)).collect();
+        let callers = networks.iter().flat_map(|network| self.callers_on(network));
+        let nodes: BTreeMap<NodeId, &Node> = callers.map(|node| (node.id, node)).collect();
         let mut by_manager: BTreeMap<NodeId, Vec<NodeId>> = BTreeMap::new();
-        for node in nodes {
+        for node in nodes.into_values() {
             match node.status.state {
                 NodeState::Pending | NodeState::Down | NodeState::Disconnected => {}
                 NodeState::Ready if node.features >= HAND_OVER_LEVEL => {

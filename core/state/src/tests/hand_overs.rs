@@ -161,3 +161,15 @@ fn hand_over_is_short_without_a_successor_or_with_an_older_node() {
         assert_eq!(seconds(&log), 2);
     }
 }
+
+#[test]
+fn hand_over_lasts_until_a_silent_node_would_be_noticed() {
+    let mut log = web();
+    log.ask(Command::UpdateSettings(SettingsChange {
+        heartbeat_ms: Some(5_000),
+        ..SettingsChange::default()
+    }));
+    log.stop_task(1);
+    let (wait, _) = log.state.by_hand_over_wait([task_id(1)].into_iter()).pop_first().unwrap();
+    assert_eq!(wait.as_secs(), 30);
+}
