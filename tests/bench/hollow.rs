@@ -4,7 +4,7 @@
 use crate::client::Client;
 use crate::failover::{measure_outage, new_name};
 use crate::report::Row;
-use crate::rig::{HOSTS, Rig};
+use crate::rig::Rig;
 use crate::stats::{Sample, short};
 use crate::{cpu, interrupt, memory};
 use anyhow::{Context, Result};
@@ -13,8 +13,6 @@ use swarm_tests::Host;
 use swarm_tests::hollow::{Fleet, allow_sessions};
 use swarm_tests::poll::as_soon_as;
 
-/// The managers are nodes too.
-const MAX_WORKERS: usize = 10_000 - HOSTS;
 /// Each worker has one endpoint on each of this many networks. A hundred workers share the same networks.
 const NETWORKS_EACH: usize = 10;
 const WORKERS_TOGETHER: usize = 100;
@@ -26,7 +24,6 @@ const REST: Duration = Duration::from_secs(20);
 const LIMIT: Duration = Duration::from_secs(600);
 
 pub fn rows(rig: &Rig, workers: usize) -> Result<Vec<Row>> {
-    let workers = workers.min(MAX_WORKERS);
     allow_sessions(workers)?;
     let hosts = rig.managers()?;
     let mut fleet = Fleet::new(&rig.hosts_without_daemon(), hosts)?;

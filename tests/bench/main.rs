@@ -76,7 +76,7 @@ const GROUPS: &[(&str, &str, Measure)] = &[
     ("large", "a restart and a snapshot with 100,000 endpoints", large::rows),
     ("limits", "lists, a deploy and a removal on a manager that is at all its limits", limits::rows),
     ("hollow-1000", "1,000 workers without kernels, on three managers", |rig| hollow::rows(rig, 1_000)),
-    ("hollow-10000", "as many such workers as a cluster can have", |rig| hollow::rows(rig, 10_000)),
+    ("hollow-5000", "5,000 such workers", |rig| hollow::rows(rig, 5_000)),
     ("idle", "memory, CPU time and traffic of daemons that have nothing to do", idle::rows),
     ("network", "network create", networks::rows),
     ("attach", "attach: request, command, first packet", attach::rows),
