@@ -1,10 +1,10 @@
 //! Decides how replacements treat a node without its daemon. Its containers run, but it cannot start or stop one, or learn of new targets.
 
 use crate::callers::{Callers, is_awaited, wait_for_caller};
-use crate::grace::is_watched;
+use crate::grace::{is_closed_off, is_watched};
 use crate::lost::{is_daemon_away, is_in_grace};
 use crate::obstacle::{Blocked, Prospect, WaitCause};
-use crate::slots::{ServiceView, SlotView};
+use crate::slots::{ServiceView, SlotView, running};
 use crate::{anonymous, volumes};
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -73,12 +73,6 @@ impl<'v, 'a> AbsentNodes<'v, 'a> {
     }
 }
 
-/// True if the node's containers may run without a daemon. Only probes tell a host that has failed from one that lacks its daemon.
-pub fn is_closed_off(state: &State, node: &Node, now_ms: u64) -> bool {
-    let awaits_probe = node.status.state == NodeState::Unknown && !node.announced_stop;
-    is_in_grace(node, now_ms) || ((is_daemon_away(node) || awaits_probe) && is_watched(state, node))
-}
-
 /// True if the node is Down while its host responds. Its ports, routes and containers keep calling the tasks that it knew last.
 pub fn has_outdated_targets(state: &State, node: &Node) -> bool {
     node.status.state == NodeState::Down && is_daemon_away(node) && is_watched(state, node)
@@ -123,10 +117,6 @@ fn closed_off_home<'a>(view: &ServiceView<'a>, service: &Service, caller: &Task)
         .filter_map(|task| state.node(&task.node))
         .filter(|node| is_closed_off(state, node, view.now_ms))
         .min_by_key(|node| (!is_in_grace(node, view.now_ms), node.id))
-}
-
-pub fn running<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Task> + use<'a> {
-    state.tasks_of(&service.id).filter(|task| task.wanted && task.is_running())
 }
 
 /// True if the caller's container names the other, as in `DATABASE_URL=postgres://db/shop`, or if the name may be where the planner

@@ -2,9 +2,11 @@
 //!
 //! A daemon can die between the plan that places a task and the assignment that tells of it. `absent` comes too late for that task.
 
-use crate::absent::{is_closed_off, is_likely_dependency, running, wait_for_service};
+use crate::absent::{is_likely_dependency, wait_for_service};
+use crate::grace::is_closed_off;
 use crate::lost::{is_daemon_away, is_task_lost};
 use crate::obstacle::Blocked;
+use crate::slots::running;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::time::Duration;

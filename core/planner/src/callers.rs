@@ -1,8 +1,9 @@
 //! Finds the absent nodes that still send connections to a task, because they have not learned that it stops.
 
-use crate::absent::{is_closed_off, running};
+use crate::grace::is_closed_off;
 use crate::lost::{is_in_grace, is_node_lost, is_task_lost};
 use crate::obstacle::{Blocked, Prospect, WaitCause};
+use crate::slots::running;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use swarm_model::{CRASH_GRACE_LEVEL, NetworkId, Node, NodeState, Task, TaskId};

@@ -4,7 +4,9 @@
 //! ends either kind of grace. A grace begins only before the node is Down, so a host that comes back from a reboot gets none. A probe
 //! also brings word of the containers that have exited since, for which the grace has nothing to preserve.
 
-use crate::lost::{ANNOUNCED_STOP_MS, awaited_until, has_running_engine, is_daemon_away, is_node_lost};
+use crate::lost::{
+    ANNOUNCED_STOP_MS, awaited_until, has_running_engine, is_daemon_away, is_in_grace, is_node_lost,
+};
 use crate::timers::Now;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -212,4 +214,10 @@ pub fn is_watched(state: &State, node: &Node) -> bool {
         && node.engine.is_some()
         && node.status.state != NodeState::Disconnected
         && state.session(&node.id).is_some()
+}
+
+/// True if the node's containers may run without a daemon. Only probes tell a host that has failed from one that lacks its daemon.
+pub fn is_closed_off(state: &State, node: &Node, now_ms: u64) -> bool {
+    let awaits_probe = node.status.state == NodeState::Unknown && !node.announced_stop;
+    is_in_grace(node, now_ms) || ((is_daemon_away(node) || awaits_probe) && is_watched(state, node))
 }

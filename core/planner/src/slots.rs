@@ -226,3 +226,8 @@ impl<'a> ServiceView<'a> {
         lost.fold(slot.ended_ms.max(self.service.updated_ms), u64::max)
     }
 }
+
+/// The service's tasks that run and are meant to.
+pub fn running<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Task> + use<'a> {
+    state.tasks_of(&service.id).filter(|task| task.wanted && task.is_running())
+}
