@@ -1,15 +1,14 @@
 //! Counts the tasks and slots of a service, for lists and findings.
 
 use crate::lost::is_task_lost;
-use crate::slots::ServiceView;
+use crate::slots::{ServiceView, running};
 use alloc::collections::BTreeSet;
 use swarm_model::{Service, ServiceMode, SlotId, SlotResult};
 use swarm_state::State;
 
 /// How many of the service's tasks are running, except those that have been told to stop, or are lost with their node.
 pub fn count_running(state: &State, service: &Service, now_ms: u64) -> usize {
-    let running = state.tasks_of(&service.id).filter(|task| task.wanted && task.is_running());
-    running.filter(|task| !is_task_lost(state, task, now_ms)).count()
+    running(state, service).filter(|task| !is_task_lost(state, task, now_ms)).count()
 }
 
 /// True if the service has worked before and should be serving, but none of its tasks does.
