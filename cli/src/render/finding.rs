@@ -104,6 +104,25 @@ impl Object for FindingObject {
     }
 }
 
+/// What a live view says while the list of problems is empty.
+pub fn all_clear(cluster: &v1::GetClusterResponse) -> String {
+    if !cluster.deployer_stack.is_empty() {
+        return "Your role does not show the cluster's problems.".into();
+    }
+    match cluster.lists_all_problems {
+        true => no_problems("", &cluster.unchecked),
+        false => no_problems("", &["sites, certificates and images, because the manager is too old".into()]),
+    }
+}
+
+/// `scope` follows "No problems found", as in " on 3 nodes".
+pub fn no_problems(scope: &str, unchecked: &[String]) -> String {
+    match unchecked {
+        [] => format!("No problems found{scope}."),
+        _ => format!("No problems found{scope}. Not checked: {}.", unchecked.join("; ")),
+    }
+}
+
 /// Adds a line for each of the first findings, and says how to see more.
 pub fn add_findings(lines: &mut Lines, depth: usize, findings: &[FindingObject]) {
     for finding in findings.iter().take(MAX_LISTED) {

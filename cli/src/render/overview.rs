@@ -23,6 +23,9 @@ pub struct OverviewObject {
     pub services: Vec<ServiceEntry>,
     /// The findings, the worst first.
     pub problems: Vec<FindingObject>,
+    /// Replaces an empty list of problems on the screen.
+    #[serde(skip)]
+    pub all_clear: String,
     /// Newest first. A snapshot has none.
     #[serde(skip)]
     pub events: Vec<EventObject>,

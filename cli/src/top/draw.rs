@@ -115,7 +115,9 @@ fn problem_line(app: &App) -> (String, Condition) {
         }
     }
     let problems = &app.overview.problems;
-    let Some(worst) = problems.first() else { return ("No problems found.".into(), Condition::Well) };
+    let Some(worst) = problems.first() else {
+        return (plain::line(&app.overview.all_clear), Condition::Well);
+    };
     let text = match problems.len() {
         1 => format!("Problem: {}", worst.what),
         count => format!("{count} problems: {}", worst.what),

@@ -2,7 +2,7 @@
 
 use crate::live::{Model, Rates};
 use crate::render::event::EventObject;
-use crate::render::finding::FindingObject;
+use crate::render::finding::{FindingObject, all_clear};
 use crate::render::image::short_image;
 use crate::render::overview::{EndpointEntry, NetworkEntry, NodeEntry, OverviewObject, Rate, ServiceEntry};
 use crate::render::service::ServiceRow;
@@ -47,6 +47,7 @@ pub fn overview(model: &Model, rates: &Rates) -> OverviewObject {
         networks,
         endpoints,
         problems: FindingObject::all(model.cluster.findings.clone()),
+        all_clear: all_clear(&model.cluster),
         events: model.events.iter().rev().cloned().map(EventObject::new).collect(),
     }
 }

@@ -323,6 +323,9 @@ pub fn cluster() -> v1::GetClusterResponse {
         ..Default::default()
     };
     v1::GetClusterResponse {
+        sites: Vec::new(),
+        lists_all_problems: true,
+        unchecked: Vec::new(),
         is_disk_full: false,
         backups: None,
         encryption_switch: None,

@@ -3448,6 +3448,26 @@ pub struct Finding {
     #[prost(string, tag = "11")]
     pub details: ::prost::alloc::string::String,
 }
+/// Whether a route works, according to a manager's last check.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SiteHealth {
+    #[prost(string, tag = "1")]
+    pub url: ::prost::alloc::string::String,
+    /// its host and path, as in EdgeStatus.results
+    #[prost(string, tag = "2")]
+    pub route: ::prost::alloc::string::String,
+    /// its name
+    #[prost(string, tag = "3")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(enumeration = "SiteState", tag = "4")]
+    pub state: i32,
+    /// a sentence; empty if the site is up
+    #[prost(string, tag = "5")]
+    pub reason: ::prost::alloc::string::String,
+    /// 0: the host has no certificate
+    #[prost(uint64, tag = "6")]
+    pub certificate_expires_ms: u64,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Findings {
     #[prost(message, repeated, tag = "1")]
@@ -3747,6 +3767,48 @@ impl Severity {
             "SEVERITY_UNSPECIFIED" => Some(Self::Unspecified),
             "SEVERITY_BROKEN" => Some(Self::Broken),
             "SEVERITY_RISK" => Some(Self::Risk),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SiteState {
+    /// not checked yet, or no edge node has responded
+    Unknown = 0,
+    Up = 1,
+    /// some requests or clients may fail
+    Degraded = 2,
+    Down = 3,
+    /// its certificate is being ordered
+    Starting = 4,
+    /// its service is scaled to zero
+    Stopped = 5,
+}
+impl SiteState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unknown => "SITE_STATE_UNKNOWN",
+            Self::Up => "SITE_STATE_UP",
+            Self::Degraded => "SITE_STATE_DEGRADED",
+            Self::Down => "SITE_STATE_DOWN",
+            Self::Starting => "SITE_STATE_STARTING",
+            Self::Stopped => "SITE_STATE_STOPPED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SITE_STATE_UNKNOWN" => Some(Self::Unknown),
+            "SITE_STATE_UP" => Some(Self::Up),
+            "SITE_STATE_DEGRADED" => Some(Self::Degraded),
+            "SITE_STATE_DOWN" => Some(Self::Down),
+            "SITE_STATE_STARTING" => Some(Self::Starting),
+            "SITE_STATE_STOPPED" => Some(Self::Stopped),
             _ => None,
         }
     }
@@ -6563,6 +6625,9 @@ pub struct ExamineResponse {
     /// what could not be examined, and why; sentences
     #[prost(string, repeated, tag = "3")]
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// as in GetClusterResponse; since feature level 12
+    #[prost(string, repeated, tag = "4")]
+    pub unchecked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AskNodeRequest {
@@ -6666,6 +6731,15 @@ pub struct GetClusterResponse {
     /// this manager accepts no images, so a client prefers another; since feature level 12
     #[prost(bool, tag = "13")]
     pub is_disk_full: bool,
+    /// one for each route, sorted by host and path; since feature level 12
+    #[prost(message, repeated, tag = "14")]
+    pub sites: ::prost::alloc::vec::Vec<SiteHealth>,
+    /// False for a deployer, and from managers before feature level 12, which omit the findings about sites, certificates and images.
+    #[prost(bool, tag = "15")]
+    pub lists_all_problems: bool,
+    /// what `findings` does not cover at the moment, such as "2 sites"
+    #[prost(string, repeated, tag = "16")]
+    pub unchecked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quorum {

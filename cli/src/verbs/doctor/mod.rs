@@ -8,7 +8,7 @@ use crate::args::output::OneOutput;
 use crate::client::{Client, Target, allowing_stale, call, call_allowing_stale};
 use crate::error::{CliError, exit};
 use crate::render::Printer;
-use crate::render::finding::FindingObject;
+use crate::render::finding::{FindingObject, no_problems};
 use crate::render::info::is_manager;
 use crate::stdio::{print, say};
 use crate::verbs::node::resolve;
@@ -26,6 +26,7 @@ struct Examination {
     notes: Vec<String>,
     /// The hosts that were examined, for the message "No problems found on …": "3 nodes", or a host name.
     scope: String,
+    unchecked: Vec<String>,
 }
 
 pub async fn run(target: &Target, args: DoctorArgs) -> Result<(), CliError> {
@@ -59,10 +60,10 @@ pub async fn summarize(client: &Client) -> Result<(), CliError> {
 
 /// Prints the notes and findings. Without findings, it returns the sentence that says so.
 fn show(examination: Examination, printer: &Printer<FindingObject>) -> Result<Option<String>, CliError> {
-    let Examination { findings, notes, scope } = examination;
+    let Examination { findings, notes, scope, unchecked } = examination;
     notes.iter().for_each(|note| say(&format!("note: {note}")));
     if findings.is_empty() {
-        return Ok(Some(format!("No problems found on {scope}.")));
+        return Ok(Some(no_problems(&format!(" on {scope}"), &unchecked)));
     }
     print(&printer.each(&FindingObject::all(findings))?).map(|()| None)
 }
@@ -125,7 +126,12 @@ async fn examine(client: &Client, references: Vec<String>) -> Result<Examination
         1 => "1 node".to_owned(),
         count => format!("{count} nodes"),
     };
-    Ok(Examination { findings: examined.findings, notes: examined.notes, scope })
+    Ok(Examination {
+        findings: examined.findings,
+        notes: examined.notes,
+        scope,
+        unchecked: examined.unchecked,
+    })
 }
 
 /// Without a manager on this host, only the host itself can be examined.
@@ -146,5 +152,6 @@ async fn examine_host(client: &Client, info: v1::InfoResponse) -> Result<Examina
             managers.join(", ")
         ),
     };
-    Ok(Examination { findings, notes: vec![note], scope: info.hostname })
+    let unchecked = vec!["the other nodes, services and sites".to_owned()];
+    Ok(Examination { findings, notes: vec![note], scope: info.hostname, unchecked })
 }

@@ -44,6 +44,7 @@ pub async fn get(ctx: &ManagerContext, scope: &StackScope) -> Result<v1::GetClus
             deployer_stack: String::new(),
             manager_addresses: state.managers().iter().map(|manager| manager.addr.to_string()).collect(),
             findings: ctx.health.findings().iter().map(Into::into).collect(),
+            ..Default::default()
         };
         Ok(match scope.grants() {
             None => overview,

@@ -104,7 +104,7 @@ pub async fn examine(
     if sees_details {
         ctx.replica.read(|state| findings.iter_mut().for_each(|finding| add_details(state, finding)));
     }
-    Ok(v1::ExamineResponse { findings, examined, notes })
+    Ok(v1::ExamineResponse { findings, examined, notes, unchecked: Vec::new() })
 }
 
 fn check_manager_count(state: &State, others: &[ClusterFinding]) -> Option<Finding> {
