@@ -2,8 +2,10 @@
 
 use crate::Finding;
 use crate::area::Area;
+use crate::commands::at_engine;
 use crate::merge::consequences::without_consequences;
 use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 /// The maximum number of findings kept for each check, so that a host with a thousand broken sandboxes does not flood the managers.
@@ -12,9 +14,15 @@ const MAX_OF_ONE_AREA: usize = 32;
 #[derive(Debug, Clone, Default)]
 pub struct Board {
     areas: BTreeMap<Area, Vec<Finding>>,
+    engine_socket: Option<String>,
 }
 
 impl Board {
+    /// The commands of fixes will name `engine_socket`.
+    pub fn new(engine_socket: Option<String>) -> Self {
+        Self { areas: BTreeMap::new(), engine_socket }
+    }
+
     /// Replaces the findings of one check. A finding that was there before keeps its time. Returns true if anything
     /// changed.
     pub fn set(&mut self, area: Area, mut found: Vec<Finding>) -> bool {
@@ -22,6 +30,9 @@ impl Board {
         found.truncate(MAX_OF_ONE_AREA);
         let before = self.areas.entry(area).or_default();
         for finding in &mut found {
+            if let Some(socket) = &self.engine_socket {
+                finding.fix = at_engine(&finding.fix, socket);
+            }
             if let Some(earlier) = before.iter().find(|earlier| earlier.is_same_as(finding)) {
                 finding.since_ms = earlier.since_ms;
             }
@@ -57,6 +68,14 @@ mod tests {
         assert!(board.set(Area::Host, Vec::new()));
         assert!(board.set(Area::Host, [finding("clock", Severity::Risk, 12)].into()));
         assert_eq!(board.findings()[0].since_ms, 12);
+    }
+
+    #[test]
+    fn fix_names_the_configured_engine() {
+        let mut board = Board::new(Some("/srv/my engine.sock".into()));
+        let fix = crate::commands::show_docker_disk_usage();
+        board.set(Area::Host, [Finding { fix, ..finding("disk", Severity::Risk, 1) }].into());
+        assert_eq!(board.findings()[0].fix, "docker -H 'unix:///srv/my engine.sock' system df");
     }
 
     #[test]

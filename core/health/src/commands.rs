@@ -441,6 +441,11 @@ pub fn restore_resolv_conf(workload: Workload<'_>, server: IpAddr) -> String {
 /// cluster.
 const DOCKER: &str = "docker -H unix:///var/run/docker.sock";
 
+/// Directs the commands in a fix to the engine that swarmd is configured to use.
+pub(crate) fn at_engine(fix: &str, socket: &str) -> String {
+    fix.replace(DOCKER, &format!("docker -H {}", quote(&format!("unix://{socket}"))))
+}
+
 pub fn leave_docker_swarm(is_manager: bool) -> String {
     format!("{DOCKER} swarm leave{}", if is_manager { " --force" } else { "" })
 }

@@ -2,6 +2,7 @@
 //!
 //! Each check is a task in `crate::diagnosis::health` that loops: wait with [`Check::due`], read, and report what `swarm_health` decides.
 
+use crate::config::DockerConfig;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,10 +43,10 @@ pub enum Due {
 }
 
 impl HealthBoard {
-    pub fn new(node: NodeRef) -> Arc<Self> {
+    pub fn new(node: NodeRef, engine: Option<&DockerConfig>) -> Arc<Self> {
         Arc::new(Self {
             node,
-            board: Mutex::default(),
+            board: Mutex::new(Board::new(engine.map(|engine| engine.socket.display().to_string()))),
             version: watch::Sender::new(0),
             examination: watch::Sender::new(0),
             done: watch::Sender::default(),

@@ -79,7 +79,10 @@ impl Worker {
                 engine: EngineStatus::default(),
                 readiness: Arc::default(),
                 task_board: Arc::new(TaskBoard::new(&config, takes_tasks)),
-                health: HealthBoard::new(NodeRef { id: config.node, hostname: config.hostname.clone() }),
+                health: HealthBoard::new(
+                    NodeRef { id: config.node, hostname: config.hostname.clone() },
+                    config.docker.as_ref(),
+                ),
                 traffic: tokio::sync::Mutex::default(),
                 tasks,
                 config: Arc::new(config),

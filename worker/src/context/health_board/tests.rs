@@ -7,7 +7,7 @@ const LONG: Duration = Duration::from_secs(3600);
 const SOON: Duration = Duration::from_secs(60);
 
 fn board() -> Arc<HealthBoard> {
-    HealthBoard::new(NodeRef { id: NodeId::from_random([1; 16]), hostname: "h1".into() })
+    HealthBoard::new(NodeRef { id: NodeId::from_random([1; 16]), hostname: "h1".into() }, None)
 }
 
 fn finding(board: &HealthBoard, code: &str) -> Finding {
