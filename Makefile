@@ -72,6 +72,7 @@ quick: $(DENY)
 	scripts/layers.py
 	scripts/features.sh
 	scripts/routes.py
+	scripts/links.py
 	scripts/claims.sh
 	scripts/metrics.py
 	scripts/fixes.py
