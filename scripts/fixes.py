@@ -6,6 +6,8 @@ from pathlib import Path
 
 CHECKS = Path("core/health/src")
 COMMANDS = CHECKS / "commands.rs"
+# It selects among the commands of a fix, and writes none.
+CHOICE = CHECKS / "firewall/choice.rs"
 TESTS = Path("tests/e2e")
 
 
@@ -24,7 +26,7 @@ def main() -> None:
     wrong = [f"no test in {TESTS} runs the command of commands::{name}" for name in commands if name not in run]
     for file in sorted(CHECKS.rglob("*.rs")):
         # `trace` explains single packets, and has tests of its own.
-        if file == COMMANDS or "trace" in file.parts or file.name.endswith("tests.rs"):
+        if file in (COMMANDS, CHOICE) or "trace" in file.parts or file.name.endswith("tests.rs"):
             continue
         written = [text for text in re.findall(r"`([^`]*)`", code(file)) if not text.startswith("{")]
         written += re.findall(r'fix: (?:format!\()?"([a-z][^"]*)"', code(file))

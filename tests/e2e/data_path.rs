@@ -26,7 +26,8 @@ fn known_findings(manager: &Host) -> Result<Vec<Value>> {
 }
 
 fn ensure_healthy(manager: &Host) -> Result<()> {
-    let findings = known_findings(manager)?;
+    let mut findings = known_findings(manager)?;
+    findings.retain(|finding| finding["Code"] != "two-managers");
     ensure!(findings.is_empty(), "{findings:#?}");
     Ok(())
 }

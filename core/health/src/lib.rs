@@ -10,7 +10,7 @@
 //! - `host/`, `sandbox/`: the checks of one node
 //! - `data_path/`, `control_ports/`: connectivity between nodes
 //! - `tunnels/`: the WireGuard tunnels, and when a switch of encryption may continue
-//! - `cluster/`, `merge/`: the report of `swarmctl doctor`
+//! - `cluster/`, `merge/`: the cluster's list of problems
 //! - `sites/`: routes and their certificates
 //! - `trace/`: the steps of `swarmctl trace`
 #![no_std]
@@ -32,8 +32,10 @@ pub mod engine_network;
 mod examination;
 pub mod firewall;
 pub mod host;
+pub mod host_loss;
 pub mod images;
 mod interface;
+mod lasting;
 mod listing;
 mod logins;
 mod membership;
@@ -63,11 +65,12 @@ pub use encryption::encrypted_lost;
 pub use engine::{EngineTrouble, IN_SWARM_MODE, PausedTask, no_engine_note};
 pub use examination::{ATTEMPT_PAUSE_MS, AfterSilence, CHECKS_MS, PRESENCE_MS, Unanswered};
 pub use interface::Interface;
+pub use lasting::LastingFindings;
 pub use listing::name_some;
 pub use logins::{LoginChecks, LoginResult, StoredLogin};
 pub use membership::{NoSession, certificate_too_old, check_membership};
 pub use merge::both_ends::join_both_ends;
-pub use merge::cluster_finding::new_findings;
+pub use merge::cluster_finding::{new_findings, sort_findings};
 pub use merge::merge;
 pub use merge::unknown::{NotExamined, unfinished};
 pub use misconfiguration::{Misconfiguration, MisconfigurationKind};

@@ -1,4 +1,4 @@
-//! Reports a cluster with two managers. Only `doctor` lists this finding, because `info` and `node ls` have a warning for it.
+//! Reports a cluster with two managers.
 
 use crate::cluster::QUORUM_LOST;
 use crate::commands::{promote_nodes, show_manager_token};

@@ -36,6 +36,7 @@ mod epoch;
 mod esp;
 mod exit_report;
 mod finding;
+mod firewall;
 mod gates;
 mod grants;
 mod http_route;
@@ -133,6 +134,7 @@ pub use epoch::{BRANCH_ADVICE, Epoch, Lineage, LineageRelation, MAX_PAST_EPOCHS}
 pub use esp::{GenerationNumber, Incarnation, Pair, PairRing, PairSecret};
 pub use exit_report::ExitReport;
 pub use finding::{ClusterFinding, Finding, NodeRef, Severity};
+pub use firewall::Firewall;
 pub use gates::{
     CANARY_LABEL, Gates, HookFailure, HookRun, HookState, JobOrigin, MAX_HOOK_STEPS, PRE_START_LABEL,
     STEP_JOB_LABEL, is_derived_job, is_step_job, step_name,

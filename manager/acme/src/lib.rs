@@ -22,4 +22,4 @@ pub use account::{Ca, CaSession};
 pub use certificate::{CertificateInfo, PemError, read_certificate};
 pub use error::{CaError, CaErrorKind};
 pub use https::ping::{check_ping_url, ping};
-pub use site_check::{SiteFault, fetch_challenge};
+pub use site_check::{SiteFault, check_site, fetch_challenge};

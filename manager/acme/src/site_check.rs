@@ -42,14 +42,24 @@ pub enum SiteFault {
 
 /// Tries every address of the name, in a few seconds. Returns no fault if all is well.
 pub async fn fetch_challenge(host: &SiteName, http_port: u16, challenge: &HttpChallenge) -> Vec<SiteFault> {
-    let addresses = match resolve(host).await {
-        Ok(addresses) => addresses,
-        Err(reason) => return vec![SiteFault::NoAddress { host: host.clone(), reason }],
+    check_site(host, http_port, challenge).await.1
+}
+
+/// Like [`fetch_challenge`], and also returns the name's addresses.
+pub async fn check_site(
+    host: &SiteName,
+    http_port: u16,
+    challenge: &HttpChallenge,
+) -> (Vec<IpAddr>, Vec<SiteFault>) {
+    let all = match resolve(host).await {
+        Ok(addresses) => Vec::from_iter(addresses),
+        Err(reason) => return (Vec::new(), vec![SiteFault::NoAddress { host: host.clone(), reason }]),
     };
-    let addresses = addresses.into_iter().filter(|ip| !is_ipv6_without_route(*ip)).take(MAX_ADDRESSES);
+    let addresses = all.iter().copied().filter(|ip| !is_ipv6_without_route(*ip)).take(MAX_ADDRESSES);
     let probe = Probe { host, challenge, tls_port: PUBLIC_TLS_PORT };
     let checks: Vec<_> = addresses.map(|ip| probe.check_ports(SocketAddr::new(ip, http_port))).collect();
-    join_all(checks).await.into_iter().flatten().collect()
+    let faults = join_all(checks).await.into_iter().flatten().collect();
+    (all, faults)
 }
 
 async fn resolve(host: &SiteName) -> Result<BTreeSet<IpAddr>, String> {

@@ -197,6 +197,7 @@ pub fn permits_details(caller_role: CallerRole) -> bool {
 pub fn permits_question(question: &question::Kind, caller_role: CallerRole) -> bool {
     match question {
         question::Kind::Examine(_)
+        | question::Kind::ReadFirewalls(_)
         | question::Kind::ReadTraffic(_)
         | question::Kind::MeasureUsage(_)
         | question::Kind::ReadPolicyCounts(_) => permits(Method::Examine, caller_role),

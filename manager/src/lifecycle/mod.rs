@@ -33,7 +33,7 @@ use crate::rpc::attachments::AttachmentsService;
 use crate::rpc::blobs::{BlobsService, maintain_blobs};
 use crate::rpc::ca::CaService;
 use crate::rpc::dispatcher::{DispatcherService, SessionServer};
-use crate::rpc::health::watch_cluster;
+use crate::rpc::health::{probe_cluster, watch_cluster};
 use crate::rpc::image_copies::check_leave;
 use crate::rpc::membership::MembershipService;
 use crate::rpc::node_requests::AnswerQuestion;
@@ -164,6 +164,7 @@ impl Manager {
         ctx.tasks.spawn(yield_when_full(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(end_stale_sessions(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(watch_cluster(ctx.clone(), stop.clone()));
+        ctx.tasks.spawn(probe_cluster(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(collect_findings(ctx.peers.clone(), ctx.findings.clone(), stop.clone()));
         ctx.tasks.spawn(log_leader_changes(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(epochs::watch_former_managers(ctx.peers.clone(), config.former, stop.clone()));

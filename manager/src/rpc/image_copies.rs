@@ -1,4 +1,4 @@
-//! Asks the managers which images they lack, for `image ls`, `doctor`, and the departure of a manager.
+//! Asks the managers which images they lack, for `image ls`, the list of problems, and the departure of a manager.
 
 use crate::rpc::ManagerContext;
 use std::collections::BTreeSet;
@@ -93,7 +93,6 @@ pub async fn missing_here(ctx: &ManagerContext) -> v1::ListMissingImagesResponse
     v1::ListMissingImagesResponse { references, obstacle }
 }
 
-/// The findings about images, for `doctor`.
 pub async fn check_images(ctx: &ManagerContext) -> Vec<Finding> {
     let copies = image_copies(ctx).await;
     if copies.images.is_empty() {

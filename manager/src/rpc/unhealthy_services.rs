@@ -48,7 +48,7 @@ pub fn unhealthy_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
     facts
 }
 
-/// The services that are down without a finding of their own. Only `doctor` reports them, because every restart would raise an alert.
+/// The services that are down without a finding of their own.
 pub fn unexplained_outages(state: &State, known: &[ClusterFinding], now_ms: u64) -> Vec<ClusterFinding> {
     if state.is_scheduling_paused() {
         return Vec::new();
@@ -77,6 +77,9 @@ pub fn canary_notes(state: &State, now_ms: u64) -> Vec<String> {
 
 fn failed_hook(service: &Service) -> Option<ServiceTrouble> {
     let error = service.hook_failure()?.error.clone();
+    if service.gates.is_unmigrated {
+        return Some(ServiceTrouble::HookFailedAfterRestore(error));
+    }
     Some(ServiceTrouble::HookFailed { error, has_earlier_version: has_earlier_container(service) })
 }
 

@@ -1159,6 +1159,9 @@ pub struct CheckEdge {
     /// since feature level 12
     #[prost(bool, tag = "10")]
     pub with_results: bool,
+    /// the node connects to no task; since feature level 12
+    #[prost(bool, tag = "11")]
+    pub skips_tasks: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EdgeStatus {
@@ -3502,7 +3505,7 @@ pub struct Question {
     /// A node answers that it does not know a question if its release is too old for it.
     #[prost(
         oneof = "question::Kind",
-        tags = "10, 11, 20, 21, 22, 23, 24, 30, 31, 32, 33, 34, 60, 61, 62, 65, 66, 70"
+        tags = "10, 11, 12, 20, 21, 22, 23, 24, 30, 31, 32, 33, 34, 60, 61, 62, 65, 66, 70"
     )]
     pub kind: ::core::option::Option<question::Kind>,
 }
@@ -3515,6 +3518,9 @@ pub mod question {
         Examine(super::Examine),
         #[prost(message, tag = "11")]
         Describe(super::Describe),
+        /// since feature level 12
+        #[prost(message, tag = "12")]
+        ReadFirewalls(super::ReadFirewalls),
         #[prost(message, tag = "20")]
         Trace(super::Trace),
         #[prost(message, tag = "21")]
@@ -3565,6 +3571,14 @@ pub struct Examine {}
 /// Collects what a bug report needs to know of the node, without secrets. Answered with `description`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Describe {}
+/// Answered with `active_firewalls`, or with an error if the node cannot tell.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadFirewalls {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ActiveFirewalls {
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Answer {
     #[prost(uint64, tag = "1")]
@@ -3577,7 +3591,7 @@ pub struct Answer {
     pub code: i32,
     #[prost(
         oneof = "answer::Kind",
-        tags = "10, 11, 20, 21, 22, 23, 30, 31, 32, 33, 34, 60, 61, 62, 65, 66, 70"
+        tags = "10, 11, 12, 20, 21, 22, 23, 30, 31, 32, 33, 34, 60, 61, 62, 65, 66, 70"
     )]
     pub kind: ::core::option::Option<answer::Kind>,
 }
@@ -3589,6 +3603,8 @@ pub mod answer {
         Findings(super::Findings),
         #[prost(message, tag = "11")]
         Description(super::Description),
+        #[prost(message, tag = "12")]
+        ActiveFirewalls(super::ActiveFirewalls),
         #[prost(message, tag = "20")]
         TraceSteps(super::TraceSteps),
         #[prost(message, tag = "21")]

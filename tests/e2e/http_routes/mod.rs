@@ -9,6 +9,7 @@ mod main_path;
 mod open_requests;
 mod request_log;
 mod updates;
+mod views;
 
 use crate::events::METRICS;
 use crate::services::wait_for_engines;

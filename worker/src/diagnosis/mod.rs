@@ -2,6 +2,7 @@
 
 pub mod describe;
 pub mod figures;
+mod firewalls;
 pub mod health;
 pub mod membership;
 pub mod misconfigurations;

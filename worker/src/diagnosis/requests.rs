@@ -1,6 +1,7 @@
 //! Handles diagnostic requests about this node, from a manager or from the local socket.
 
 use super::describe::describe;
+use super::firewalls::read_firewalls;
 use super::policy_counts::read_policy_counts;
 use super::trace::{self, TraceSearches};
 use super::traffic::read_traffic;
@@ -81,6 +82,9 @@ impl Answerer {
                 let missing = unfinished.into_iter().map(|area| unfinished_check(&worker.health.node, area));
                 findings.extend(missing.map(|finding| Finding { since_ms: now_ms, ..finding }));
                 Ok(answer::Kind::Findings(v1::Findings { kept_volumes, ..v1::Findings::new(&findings) }))
+            }
+            question::Kind::ReadFirewalls(v1::ReadFirewalls {}) => {
+                Ok(answer::Kind::ActiveFirewalls(read_firewalls().await?))
             }
             question::Kind::Describe(v1::Describe {}) => {
                 Ok(answer::Kind::Description(describe(worker).await))

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddrV4;
 use std::time::Duration;
-use swarm_model::{EndpointId, NodeAssignment};
+use swarm_model::{EndpointId, NodeAssignment, Readiness};
 use swarm_overlay::mesh::route_candidates;
 use swarm_proto::v1;
 use swarm_proxy::ResponseCount;
@@ -37,7 +37,7 @@ pub(crate) async fn check_edge(
     // Until then, the kernel may lack the path to a task.
     let (unreachable, results) = match is_current {
         true => tokio::join!(
-            unreachable_targets(host, &request.services, to_connect),
+            unreachable_targets(host, request, to_connect),
             recent_results(host, request, to_connect)
         ),
         false => Default::default(),
@@ -73,23 +73,29 @@ async fn connect_to_proxy(host: &WorkerContext) -> Option<ProxyClient> {
 
 async fn unreachable_targets(
     host: &WorkerContext,
-    services: &[String],
+    request: &v1::CheckEdge,
     within: Duration,
 ) -> Vec<v1::UnreachableTarget> {
-    let Some(router) = router_namespace(host) else { return Vec::new() };
-    let targets = host.cluster.assignments.read(|assigned| ready_targets(assigned, services));
+    let Some(router) = router_namespace(host).filter(|_| !request.skips_tasks) else { return Vec::new() };
+    let targets = host.cluster.assignments.read(|assigned| targets_to_try(assigned, request));
     let sockets = router.run_async(move || open_sockets(targets)).await.unwrap_or_default();
     let attempts = sockets.into_iter().map(|(target, socket)| try_to_connect(target, socket, within));
     join_all(attempts).await.into_iter().flatten().collect()
 }
 
-/// `services`: ids; empty for all.
-fn ready_targets(assigned: &NodeAssignment, services: &[String]) -> BTreeSet<Target> {
-    let routes = route_candidates(assigned).into_iter();
-    let asked =
-        routes.filter(|(route, _)| services.is_empty() || services.contains(&route.service.to_string()));
-    let ready = asked.flat_map(|(_, candidates)| candidates).filter(|one| one.standing.readiness.is_ready());
-    ready.map(|one| (one.endpoint, one.address)).collect()
+/// The ready tasks of each route. If it has none, a diagnosis also tries those that are starting.
+fn targets_to_try(assigned: &NodeAssignment, request: &v1::CheckEdge) -> BTreeSet<Target> {
+    let mut targets = BTreeSet::new();
+    for (route, candidates) in route_candidates(assigned) {
+        if !request.services.is_empty() && !request.services.contains(&route.service.to_string()) {
+            continue;
+        }
+        let has_ready = candidates.iter().any(|one| one.standing.readiness.is_ready());
+        let wanted = if has_ready || !request.with_results { Readiness::Ready } else { Readiness::Starting };
+        let chosen = candidates.iter().filter(|one| one.standing.readiness == wanted);
+        targets.extend(chosen.map(|one| (one.endpoint, one.address)));
+    }
+    targets
 }
 
 /// Opens one socket for each target in the calling thread's namespace.

@@ -57,6 +57,8 @@ pub enum ServiceTrouble {
     RolloutPaused { message: String, has_earlier_version: bool },
     /// A `pre_start` step of its current version has failed.
     HookFailed { error: String, has_earlier_version: bool },
+    /// A `pre_start` step has failed on restored data.
+    HookFailedAfterRestore(String),
     /// A release has prepared its current version, and has ended without starting it.
     StartHeld { has_earlier_version: bool },
     /// A host cannot pull its image.
@@ -147,6 +149,14 @@ pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
                 "Check the step's output with `{}`, and deploy the service again.{}",
                 show_service_logs(name),
                 rollback_hint(name, *has_earlier_version)
+            ),
+        ),
+        ServiceTrouble::HookFailedAfterRestore(error) => (
+            SERVICE_HOOK_FAILED,
+            format!("Service \"{name}\" cannot start after a restore: {error}."),
+            format!(
+                "Check the step's output with `{}`. Then deploy the service again, or restore another backup.",
+                show_service_logs(name)
             ),
         ),
         ServiceTrouble::StartHeld { has_earlier_version } => (

@@ -16,6 +16,11 @@ pub fn new_findings<'a>(
     now.iter().filter(|finding| !before.iter().any(|earlier| finding.continues(earlier)))
 }
 
+/// The worst come first, and among them the oldest.
+pub fn sort_findings(findings: &mut [ClusterFinding]) {
+    findings.sort_by(|a, b| order(&a.finding).cmp(&order(&b.finding)));
+}
+
 pub(crate) fn order(finding: &Finding) -> (crate::Severity, u64, &str, &str) {
     (finding.severity, finding.since_ms, &finding.code, &finding.what)
 }

@@ -15,7 +15,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use cluster_finding::{add_nodes, order};
+use cluster_finding::{add_nodes, order, sort_findings};
 use consequences::{cut_off_node, without_consequences};
 use fixes::join_fixes;
 use pairs::merge_pairs;
@@ -48,7 +48,7 @@ pub fn merge(
         merged.extend(merge_pairs(pairs));
         merged.extend(merge_nodes(single));
     }
-    merged.sort_by(|a, b| order(&a.finding).cmp(&order(&b.finding)));
+    sort_findings(&mut merged);
     merged
 }
 

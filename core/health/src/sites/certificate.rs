@@ -7,6 +7,7 @@ use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::net::IpAddr;
 use swarm_model::{IssuedCertificate, OrderFailure, OrderStage, SiteCertificate, SiteName, rfc3339};
 
 const MINUTE_MS: u64 = 60_000;
@@ -42,6 +43,8 @@ pub struct HostFacts {
     pub certificate: CertificateFacts,
     /// Why the name does not resolve to this cluster, one sentence for each address. `None` if it was not checked.
     pub name_faults: Option<Vec<String>>,
+    /// Empty if the name was not checked.
+    pub addresses: Vec<IpAddr>,
 }
 
 #[derive(Debug, Clone)]

@@ -20,7 +20,7 @@ pub struct EdgeFacts {
     pub node: NodeRef,
     pub addr: IpAddr,
     pub report: EdgeReport,
-    /// The ports to which the manager could not connect, although the node serves. Only `doctor` tries.
+    /// The ports to which the manager could not connect, although the node serves. A deploy does not try.
     pub closed_ports: Vec<u16>,
     /// The hosts whose certificate its proxy has rejected, with the reason.
     pub unusable_certificates: BTreeMap<SiteName, String>,

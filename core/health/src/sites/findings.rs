@@ -1,7 +1,7 @@
-//! Turns the problems of all routes into `doctor`'s findings, one for each cause.
+//! Turns the problems of all routes into findings, one for each cause.
 
 use super::problem::{Cause, Problem, RouteState};
-use super::{ConnectFailure, EdgeFacts, MAX_NAMED, RoutedService, SiteFacts, abridge};
+use super::{ConnectFailure, EdgeFacts, HostFacts, MAX_NAMED, RoutedService, SiteFacts, abridge};
 use crate::cluster::MISSING;
 use crate::firewall::open_to_everybody;
 use crate::{ClusterFinding, Finding, Severity, merge, name_some};
@@ -27,14 +27,15 @@ impl SiteFacts {
     /// `others`: the findings about the rest of the cluster. Problems that they explain are left out.
     pub fn findings(mut self, others: &[ClusterFinding]) -> Vec<ClusterFinding> {
         self.forget_explained_silence(others);
-        let closed: Vec<Finding> = self.edges.iter().filter_map(closed_ports).collect();
+        let closed_on = |edge| closed_ports(edge, self.do_clients_bypass_firewall(edge));
+        let closed: Vec<Finding> = self.edges.iter().filter_map(closed_on).collect();
         let of_edges = self.edge_problems();
         let is_edge_broken =
             !closed.is_empty() || of_edges.iter().any(|problem| problem.state >= RouteState::Unreachable);
         let with_finding: BTreeSet<&str> = others.iter().filter_map(unhealthy_service).collect();
         let is_explained = |problem: &Problem, service: &str| match problem.cause {
             Some(Cause::Name) => is_edge_broken,
-            Some(Cause::NoReadyTask) => with_finding.contains(service),
+            Some(Cause::NoReadyTask | Cause::StartingTargetRefuses) => with_finding.contains(service),
             _ => false,
         };
         let mut groups = Groups::default();
@@ -58,6 +59,13 @@ impl SiteFacts {
         let mut findings = merge(of_cluster, closed, &BTreeSet::new());
         findings.iter_mut().for_each(|merged| merged.finding.since_ms = self.now_ms);
         findings
+    }
+
+    /// True if all names work although this node's HTTP port is closed to the manager, as when a firewall admits only a CDN. The check
+    /// of a name says nothing about the HTTPS port.
+    pub(super) fn do_clients_bypass_firewall(&self, edge: &EdgeFacts) -> bool {
+        let works = |host: &HostFacts| host.name_faults.as_ref().is_some_and(Vec::is_empty);
+        edge.closed_ports.contains(&self.settings.http_port) && self.hosts.values().all(works)
     }
 
     /// A task is silent anyway if its node is missing, or has a problem with another node.
@@ -115,7 +123,7 @@ fn impact(cause: Cause, severity: Severity, sites: &str) -> String {
             Severity::Risk => format!("None yet. HTTPS for {sites} stops working at the expiry."),
         },
         Cause::ServerErrors => format!("Most requests for {sites} fail."),
-        Cause::NoReadyTask | Cause::TargetRefuses | Cause::TargetSilent => {
+        Cause::NoReadyTask | Cause::StartingTargetRefuses | Cause::TargetRefuses | Cause::TargetSilent => {
             format!("Requests for {sites} fail while no task accepts them.")
         }
     }
@@ -126,7 +134,7 @@ fn unhealthy_service(merged: &ClusterFinding) -> Option<&str> {
     merged.finding.code.starts_with("service-").then_some(merged.finding.object.as_str())
 }
 
-fn closed_ports(edge: &EdgeFacts) -> Option<Finding> {
+fn closed_ports(edge: &EdgeFacts, is_bypassed: bool) -> Option<Finding> {
     if edge.closed_ports.is_empty() {
         return None;
     }
@@ -139,7 +147,7 @@ fn closed_ports(edge: &EdgeFacts) -> Option<Finding> {
             .into(),
         fix: open_to_everybody(&edge.closed_ports, edge.addr),
         object: ports,
-        ..Finding::on(&edge.node, "route-port-closed", Severity::Broken)
+        ..Finding::on(&edge.node, "route-port-closed", if is_bypassed { Severity::Risk } else { Severity::Broken })
     })
 }
 

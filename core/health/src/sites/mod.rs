@@ -1,10 +1,12 @@
-//! Says why a site does not work. A manager gathers [`SiteFacts`]; a deploy gets the status of each route from them, and `doctor`
-//! one finding for each cause.
+//! Says why a site does not work. A manager gathers [`SiteFacts`]; a deploy gets the status of each route from them, the list of
+//! problems one finding for each cause, and a dashboard whether each site is up.
 
 mod certificate;
 mod edge;
 mod findings;
+mod health;
 mod login;
+mod names;
 mod problem;
 mod server_errors;
 mod target;
@@ -14,7 +16,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 pub use certificate::{CertificateFacts, HostFacts, Validity};
 pub use edge::{EdgeFacts, EdgeReport};
+pub use health::{SiteHealth, SiteState, unchecked_sites};
 pub use login::LoginFacts;
+pub use names::{NameCheck, NameChecks};
 use problem::Problem;
 pub use problem::RouteState;
 pub use server_errors::RequestResult;
@@ -34,7 +38,7 @@ pub struct SiteFacts {
     pub services: Vec<RoutedService>,
     /// The hosts of the routes of `services`.
     pub hosts: BTreeMap<SiteName, HostFacts>,
-    /// The last requests at all edge nodes, by `HttpRoute::name`. Only `doctor` gathers them.
+    /// The last requests at all edge nodes, by `HttpRoute::name`. A deploy does not gather them.
     pub results: BTreeMap<String, Vec<RequestResult>>,
     pub logins: LoginFacts,
 }

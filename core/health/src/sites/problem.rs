@@ -28,6 +28,7 @@ pub(super) enum Cause {
     LoginUnavailable,
     LoginUnconfirmed,
     NoReadyTask,
+    StartingTargetRefuses,
     TargetRefuses,
     TargetSilent,
     ServerErrors,
@@ -46,7 +47,7 @@ impl Cause {
             Self::LoginUnconfirmed => "route-login-unconfirmed",
             Self::LoginUnavailable => "route-login-unavailable",
             Self::NoReadyTask => "route-no-task",
-            Self::TargetRefuses => "route-target-refused",
+            Self::StartingTargetRefuses | Self::TargetRefuses => "route-target-refused",
             Self::TargetSilent => "route-target-silent",
             Self::ServerErrors => "route-server-errors",
         }

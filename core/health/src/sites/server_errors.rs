@@ -1,4 +1,4 @@
-//! Finds routes that respond mostly with 5xx. Only `doctor` asks: clients choose the requests, so they must not decide a deploy.
+//! Finds routes that respond mostly with 5xx. Clients choose the requests, so these must not decide a deploy.
 
 use super::SiteFacts;
 use super::problem::{Cause, Problem, RouteState};

@@ -1,6 +1,6 @@
 //! Finds the problems between the edge nodes and the tasks of a route.
 
-use super::problem::{Cause, Problem, RouteState};
+use super::problem::{Cause, Problem, RouteState, sentence};
 use crate::NodeRef;
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -11,6 +11,8 @@ use swarm_model::{EndpointId, HttpRoute};
 const CHECK_TASKS: &str = "Check the service's tasks and their health check.";
 const CHECK_PORT: &str = "The route's target port may be wrong, or the program listens only on localhost. Set the target to \
     the port in the container, and make the program listen on 0.0.0.0.";
+const WAIT_OR_CHECK_PORT: &str = "Unless the program is still starting, set the route's target to the port in the container, and \
+    make the program listen on 0.0.0.0.";
 const CHECK_PATH: &str = "The task may be overloaded, or packets between the nodes are lost. Also check the route's target \
     port, and that the program does not listen only on localhost.";
 
@@ -21,6 +23,8 @@ pub struct RoutedService {
     /// How many tasks should run.
     pub wanted: usize,
     pub ready: Vec<ReadyTask>,
+    /// The tasks that are not ready yet, each with its node's explanation. Edge nodes try them only while no task is ready.
+    pub starting: Vec<(ReadyTask, String)>,
     /// True if one of its networks is encrypted, and `ingress` is not.
     pub has_clear_text_hop: bool,
     /// True if its stack has recorded that all edge nodes have its logins, also those that are down now.
@@ -55,10 +59,14 @@ impl ReadyTask {
 }
 
 impl RoutedService {
+    pub fn tasks_mut(&mut self) -> impl Iterator<Item = &mut ReadyTask> {
+        self.ready.iter_mut().chain(self.starting.iter_mut().map(|(task, _)| task))
+    }
+
     pub(super) fn problems(&self, route: &HttpRoute) -> Vec<Problem> {
         let Some(target) = route.target() else { return Vec::new() };
         if self.ready.is_empty() {
-            return Vec::from([self.without_tasks()]);
+            return Vec::from([self.refused_while_starting(target).unwrap_or_else(|| self.without_tasks())]);
         }
         let mut problems = Vec::new();
         for task in &self.ready {
@@ -69,8 +77,19 @@ impl RoutedService {
     }
 
     /// A task of an earlier version serves at a port that no route has any longer.
-    fn may_serve(&self, port: u16, target: u16) -> bool {
+    pub(super) fn may_serve(&self, port: u16, target: u16) -> bool {
         port == target || self.routes.iter().all(|route| route.target() != Some(port))
+    }
+
+    /// A task with a wrong target port never becomes ready.
+    fn refused_while_starting(&self, port: u16) -> Option<Problem> {
+        let refuses = |task: &ReadyTask| task.failures.get(&port) == Some(&ConnectFailure::Refused);
+        let (task, explanation) = self.starting.iter().find(|(task, _)| refuses(task))?;
+        let mut reason = self.unreachable(task, port, &ConnectFailure::Refused).reason;
+        if !explanation.is_empty() {
+            reason += &format!(" Its node reports: {}", sentence(explanation));
+        }
+        Some(Problem::new(Cause::StartingTargetRefuses, RouteState::Pending, reason, WAIT_OR_CHECK_PORT))
     }
 
     fn without_tasks(&self) -> Problem {

@@ -47,6 +47,7 @@ fn site(certificate: CertificateFacts) -> SiteFacts {
         routes: vec![route("/", 8000), route("/api", 9000)],
         wanted: 1,
         ready: vec![ReadyTask { endpoint, slot: 1, node: node(2), failures: BTreeMap::new() }],
+        starting: vec![],
         has_clear_text_hop: false,
         has_confirmed_logins: false,
     };
@@ -55,7 +56,7 @@ fn site(certificate: CertificateFacts) -> SiteFacts {
         directory: CA.into(),
         edges: vec![edge(1), edge(2)],
         services: vec![service],
-        hosts: [(host(), HostFacts { certificate, name_faults: None })].into(),
+        hosts: [(host(), HostFacts { certificate, name_faults: None, addresses: vec![] })].into(),
         ..SiteFacts::default()
     }
 }
@@ -373,4 +374,100 @@ fn thousand_wrong_names_are_one_short_finding() {
     let findings = facts.findings(&[]);
     assert_eq!(findings.len(), 1);
     assert!(findings[0].finding.what.ends_with("(997 more not shown.)"));
+}
+
+fn state_of(facts: &SiteFacts) -> SiteState {
+    facts.site_health()[0].state
+}
+
+#[test]
+fn site_is_down_once_all_its_tasks_fail() {
+    let mut facts = site(CertificateFacts::None);
+    assert_eq!(state_of(&facts), SiteState::Up);
+    let healthy = facts.services[0].ready[0].clone();
+    facts.services[0].ready[0].add_failure(8000, ConnectFailure::Refused);
+    let [site, other_route] = facts.site_health().try_into().unwrap();
+    assert_eq!((site.state, other_route.state), (SiteState::Down, SiteState::Up));
+    assert_eq!(site.reason, "Task web.1 on h2 refuses connections to port 8000.");
+    facts.services[0].ready.push(healthy);
+    assert_eq!(state_of(&facts), SiteState::Degraded);
+    facts.services[0].ready.clear();
+    assert_eq!(state_of(&facts), SiteState::Down);
+    facts.services[0].wanted = 0;
+    assert_eq!(state_of(&facts), SiteState::Stopped);
+    assert_eq!(state_of(&with_results(&[(20, 1, true)])), SiteState::Down);
+}
+
+#[test]
+fn site_is_up_only_if_an_edge_node_says_so() {
+    use EdgeReport::{Behind, CannotServe, Down, Serves, Silent};
+    for (reports, expected) in [
+        ([Serves, Behind], SiteState::Up),
+        ([Serves, Down], SiteState::Degraded),
+        ([Serves, CannotServe("port 80 is taken".into())], SiteState::Degraded),
+        ([Silent, Down], SiteState::Unknown),
+        ([Down, CannotServe("port 80 is taken".into())], SiteState::Down),
+        ([Down, Down], SiteState::Down),
+    ] {
+        let mut facts = site(CertificateFacts::None);
+        facts.edges.iter_mut().zip(&reports).for_each(|(edge, report)| edge.report = report.clone());
+        assert_eq!(state_of(&facts), expected, "{reports:?}");
+        let unchecked = (expected == SiteState::Unknown).then_some("2 sites");
+        assert_eq!(unchecked_sites(&facts.site_health()).as_deref(), unchecked);
+    }
+}
+
+#[test]
+fn certificate_and_name_decide_the_state_of_a_site() {
+    assert_eq!(state_of(&ordered(SiteCertificate::new(host()))), SiteState::Starting);
+    assert_eq!(state_of(&ordered(failed_validation())), SiteState::Down);
+    assert_eq!(state_of(&own(TODAY - 90, TODAY - 1)), SiteState::Down);
+    let expiring = own(TODAY - 89, TODAY + 1);
+    assert_eq!(state_of(&expiring), SiteState::Up);
+    assert_eq!(expiring.site_health()[0].certificate_expires_ms, Some((TODAY + 1) * DAY_MS));
+    assert_eq!(state_of(&with_name_faults(expiring, &["no address"])), SiteState::Degraded);
+}
+
+#[test]
+fn closed_port_is_only_a_risk_while_all_names_work() {
+    let mut facts = with_name_faults(site(CertificateFacts::None), &[]);
+    facts.edges[1].closed_ports = vec![443];
+    assert_eq!(state_of(&facts), SiteState::Degraded, "the names were checked at port 80");
+    facts.edges[1].closed_ports = vec![80, 443];
+    assert_eq!(state_of(&facts), SiteState::Up);
+    assert_eq!(facts.clone().findings(&[])[0].finding.severity, Severity::Risk);
+    let facts = with_name_faults(facts, &["10.0.0.2:80 does not respond"]);
+    assert_eq!(state_of(&facts), SiteState::Degraded);
+    assert_eq!(facts.findings(&[])[0].finding.severity, Severity::Broken);
+}
+
+#[test]
+fn name_is_checked_again_after_five_minutes_or_a_fault() {
+    let mut facts = site(CertificateFacts::None);
+    let mut checks = NameChecks::default();
+    assert_eq!(checks.due(&facts), [host()]);
+    assert_eq!(facts.unchecked_names().unwrap(), "the DNS records of shop.test");
+    let addresses = vec![[192, 0, 2, 1].into()];
+    let works = NameCheck { at_ms: facts.now_ms, addresses: addresses.clone(), faults: vec![] };
+    checks.update([(host(), works.clone())].into(), &mut facts);
+    assert_eq!((checks.due(&facts), facts.unchecked_names()), (vec![], None));
+    assert_eq!(facts.single_addresses(), [("shop.test".into(), addresses[0])]);
+    assert_eq!(checks.due(&SiteFacts { now_ms: facts.now_ms + 300_000, ..facts.clone() }), [host()]);
+    checks.update([(host(), NameCheck { faults: vec!["silent".into()], ..works })].into(), &mut facts);
+    assert_eq!((checks.due(&facts), facts.single_addresses()), (vec![host()], vec![]));
+}
+
+#[test]
+fn wrong_port_is_named_although_the_task_never_becomes_ready() {
+    let mut facts = site(CertificateFacts::None);
+    let service = &mut facts.services[0];
+    service.routes.truncate(1);
+    service.starting = vec![(service.ready.remove(0), "the container listens on port 3000".into())];
+    assert_eq!(codes(&facts), ["route-no-task"]);
+    facts.services[0].starting[0].0.add_failure(8000, ConnectFailure::Refused);
+    assert_eq!((codes(&facts), state_of(&facts)), (vec!["route-target-refused".into()], SiteState::Down));
+    assert_eq!(
+        facts.findings(&[])[0].finding.what,
+        "Task web.1 on h2 refuses connections to port 8000. Its node reports: the container listens on port 3000."
+    );
 }

@@ -23,6 +23,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use listing::{Rule, is_dropping};
 use position::PositionFinder;
+use swarm_model::Firewall;
 
 /// The name of our chain in other programs' tables.
 pub const CHAIN: &str = "SWARMD";
@@ -158,6 +159,8 @@ pub struct Chains {
     all: BTreeSet<(String, String)>,
     dropping: BTreeSet<(String, String)>,
     source_nat: BTreeSet<(String, String)>,
+    /// The filters that see the host's own packets.
+    host_filters: BTreeSet<(String, String)>,
 }
 
 impl Chains {
@@ -174,6 +177,9 @@ impl Chains {
                 chains.dropping.insert((table.to_owned(), chain.to_owned()));
             } else if line.starts_with("type nat hook postrouting ") {
                 chains.source_nat.insert((table.to_owned(), chain.to_owned()));
+            } else if line.starts_with("type filter hook ") && !line.starts_with("type filter hook forward ")
+            {
+                chains.host_filters.insert((table.to_owned(), chain.to_owned()));
             }
         }
         chains
@@ -192,6 +198,24 @@ impl Chains {
         };
         let dropping = self.dropping.iter().map(|(table, chain)| (table.as_str(), chain.as_str()));
         dropping.filter(move |(table, _)| is_foreign_ipv4(table) && !known(table))
+    }
+
+    /// The firewalls that filter the host's own packets. ufw writes its rules with iptables, so it counts instead of that.
+    pub fn firewalls(&self) -> BTreeSet<Firewall> {
+        self.host_filters.iter().filter_map(|(table, _)| self.firewall_of(table)).collect()
+    }
+
+    fn firewall_of(&self, table: &str) -> Option<Firewall> {
+        match table.split_once(' ')? {
+            (_, name) if name.starts_with(TABLE) || name.starts_with("docker") => None,
+            (_, name) if name.starts_with("firewalld") => Some(Firewall::Firewalld),
+            // This chain exists only while ufw is active.
+            ("ip" | "ip6", "filter") if self.has("ip filter", "ufw-user-input") => Some(Firewall::Ufw),
+            ("ip" | "ip6", "filter") => Some(Firewall::Iptables),
+            // Docker has rules in such tables of iptables.
+            ("ip" | "ip6", "raw" | "mangle" | "security") => None,
+            _ => Some(Firewall::Nftables),
+        }
     }
 
     /// The tables of other programs that can masquerade IPv4 packets.

@@ -218,3 +218,32 @@ fn only_ipv4_nat_tables_of_other_programs_can_masquerade() {
     let chains = Chains::read(&tables.map(|(name, kind)| table(name, kind)).concat());
     assert_eq!(chains.source_nat_tables(), BTreeSet::from(["ip docker-bridges"]));
 }
+
+#[test]
+fn host_has_the_firewalls_that_filter_its_own_packets() {
+    use swarm_model::Firewall::{Firewalld, Iptables, Nftables, Ufw};
+    let table = |name: &str, hook: &str, other_chain: &str| {
+        format!(
+            "table {name} {{\n\tchain c {{\n\t\ttype filter hook {hook} priority filter; policy accept;\n\t}}\n\
+             \tchain {other_chain} {{\n\t}}\n}}\n"
+        )
+    };
+    let only_docker = table("ip filter", "forward", "DOCKER-USER")
+        + &table("ip raw", "prerouting", "x")
+        + &table("inet swarmd-wire", "input", "x");
+    for (more, expected) in [
+        (String::new(), vec![]),
+        (table("ip filter", "input", "ufw-user-input") + &table("ip6 filter", "input", "x"), vec![Ufw]),
+        (table("ip filter", "input", "ufw-before-input"), vec![Iptables]),
+        (
+            table("inet filter", "output", "x") + &table("inet firewalld", "input", "x"),
+            vec![Firewalld, Nftables],
+        ),
+    ] {
+        assert_eq!(
+            Vec::from_iter(Chains::read(&(only_docker.clone() + &more)).firewalls()),
+            expected,
+            "{more}"
+        );
+    }
+}

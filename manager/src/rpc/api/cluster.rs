@@ -5,6 +5,7 @@ use crate::consensus::ProposeFailed;
 use crate::encryption::switch_facts;
 use crate::peers::{epochs, quorum_and_losses};
 use crate::rpc::api::freshness::is_being_demoted;
+use crate::rpc::api::health::site_to_wire;
 use crate::rpc::api::root::{exposure, rotation};
 use crate::rpc::api::service_warnings::cut_off_warning;
 use crate::rpc::failure::unexpected;
@@ -30,6 +31,7 @@ pub async fn get(ctx: &ManagerContext, scope: &StackScope) -> Result<v1::GetClus
         warnings.extend(state.cluster().and_then(exposure));
         warnings.extend(cut_off_warning(state));
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+        let sites = ctx.health.probes.sites(state);
         let overview = v1::GetClusterResponse {
             cluster: Some(state.cluster().ok_or_else(no_cluster)?.into()),
             quorum: Some((&quorum).into()),
@@ -44,7 +46,9 @@ pub async fn get(ctx: &ManagerContext, scope: &StackScope) -> Result<v1::GetClus
             deployer_stack: String::new(),
             manager_addresses: state.managers().iter().map(|manager| manager.addr.to_string()).collect(),
             findings: ctx.health.findings().iter().map(Into::into).collect(),
-            ..Default::default()
+            lists_all_problems: true,
+            unchecked: ctx.health.probes.unchecked(&sites),
+            sites: sites.into_iter().map(site_to_wire).collect(),
         };
         Ok(match scope.grants() {
             None => overview,

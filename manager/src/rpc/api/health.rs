@@ -3,21 +3,21 @@
 use crate::access::{Authorized, Denied, permits_details, permits_question};
 use crate::rpc::ManagerContext;
 use crate::rpc::anonymous_volumes::anonymous_volume_notes;
-use crate::rpc::api::logins::check_logins;
+use crate::rpc::api::logins::{rejected_logins, try_logins};
 use crate::rpc::api::node;
-use crate::rpc::image_copies::check_images;
+use crate::rpc::health::{Probe, choose_firewall_commands, host_loss_notes};
 use crate::rpc::node_requests::{AskFailed, ask};
-use crate::rpc::sites::{facts_for_doctor, unchecked_names_note};
 use crate::rpc::unhealthy_releases::release_notes;
-use crate::rpc::unhealthy_services::{canary_notes, details_of_failure, unexplained_outages};
+use crate::rpc::unhealthy_services::{canary_notes, details_of_failure};
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use swarm_health::sites::{SiteHealth, SiteState};
 use swarm_health::tunnels::{encryption_note, failed_switch_note};
 use swarm_health::{
     ATTEMPT_PAUSE_MS, AfterSilence, CHECKS_MS, ClusterFinding, Finding, JOB_FAILED, NodeRef, NotExamined,
     PRESENCE_MS, SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED, Unanswered, accept_report,
-    no_engine_note, two_managers, unprotected_note,
+    no_engine_note, unprotected_note,
 };
 use swarm_model::{Node, NodeId, Purpose};
 use swarm_os::now_ms;
@@ -25,7 +25,6 @@ use swarm_planner::backups::unprotected_volumes;
 use swarm_proto::required;
 use swarm_proto::v1::{self, answer, question};
 use swarm_state::State;
-use swarm_state::losses::Presence;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
@@ -64,14 +63,14 @@ pub async fn examine(
         state.nodes().filter(|node| is_asked(&node.id)).map(to_ref).collect()
     });
     let sees_details = permits_details(permit.caller_role());
-    let (Examination { results, mut findings, dead }, (rejected_logins, login_note), sites, images) = tokio::join!(
+    let (Examination { results, mut findings, dead }, login_note, mut probe) = tokio::join!(
         examine_nodes(ctx, nodes, is_asked),
-        check_logins(ctx, !sees_details),
-        facts_for_doctor(ctx),
-        check_images(ctx)
+        try_logins(ctx, !sees_details),
+        Probe::for_doctor(ctx)
     );
-    let manager_count = ctx.replica.read(|state| check_manager_count(state, &findings));
-    findings.extend(rejected_logins.into_iter().chain(manager_count).chain(images).map(ClusterFinding::from));
+    probe.logins = rejected_logins(ctx);
+    let unchecked_logins = login_note.as_ref().map(|_| "a registry login".to_owned());
+    let unchecked = probe.unchecked().into_iter().chain(unchecked_logins).collect();
     let Results { reports, not_possible, kept_volumes, .. } = results;
     let examined = u32::try_from(reports.keys().filter(|node| is_wanted(node)).count()).unwrap_or(u32::MAX);
     let mut notes: Vec<String> = login_note.into_iter().collect();
@@ -82,12 +81,11 @@ pub async fn examine(
     notes.extend(ctx.replica.read(|state| canary_notes(state, now_ms())));
     notes.extend(ctx.replica.read(|state| anonymous_volume_notes(state, &kept_volumes)));
     notes.extend(ctx.replica.read(|state| unprotected_note(&unprotected_volumes(state))));
-    if let Some(sites) = sites {
-        notes.extend(unchecked_names_note(&sites));
-        findings.extend(sites.findings(&findings));
+    if wanted.is_empty() {
+        notes.extend(ctx.replica.read(|state| host_loss_notes(state, probe.sites.as_ref(), now_ms())));
     }
-    findings.extend(ctx.replica.read(|state| unexplained_outages(state, &findings, now_ms())));
-    findings.sort_by_key(|merged| merged.finding.severity);
+    ctx.health.complete(ctx, &mut findings, probe);
+    choose_firewall_commands(ctx, &mut findings).await;
     for (why, mut nodes) in not_possible {
         nodes.retain(|node| is_wanted(&node.id) && !dead.contains(&node.id));
         // The nodes get a finding of their own, or only a note if another finding already explains why they were not examined.
@@ -104,15 +102,7 @@ pub async fn examine(
     if sees_details {
         ctx.replica.read(|state| findings.iter_mut().for_each(|finding| add_details(state, finding)));
     }
-    Ok(v1::ExamineResponse { findings, examined, notes, unchecked: Vec::new() })
-}
-
-fn check_manager_count(state: &State, others: &[ClusterFinding]) -> Option<Finding> {
-    // Neither the number of managers nor the proposed promotion depends on which managers respond.
-    let losses = state.losses(|_| Presence::Answers);
-    let workers = losses.promotion.iter().flat_map(|promotion| &promotion.workers);
-    let to_promote: Vec<&str> = workers.map(|(host, _)| host.as_str()).collect();
-    Some(Finding { since_ms: now_ms(), ..two_managers(losses.voters, &to_promote, others)? })
+    Ok(v1::ExamineResponse { findings, examined, notes, unchecked })
 }
 
 /// The responses of the nodes, and what follows from them.
@@ -295,6 +285,25 @@ pub fn findings_by_node(findings: &[ClusterFinding]) -> BTreeMap<NodeId, Vec<v1:
         }
     }
     by_node
+}
+
+pub fn site_to_wire(site: SiteHealth) -> v1::SiteHealth {
+    let state = match site.state {
+        SiteState::Up => v1::SiteState::Up,
+        SiteState::Degraded => v1::SiteState::Degraded,
+        SiteState::Starting => v1::SiteState::Starting,
+        SiteState::Unknown => v1::SiteState::Unknown,
+        SiteState::Down => v1::SiteState::Down,
+        SiteState::Stopped => v1::SiteState::Stopped,
+    };
+    v1::SiteHealth {
+        url: site.url,
+        route: site.route,
+        service: site.service,
+        state: state.into(),
+        reason: site.reason,
+        certificate_expires_ms: site.certificate_expires_ms.unwrap_or_default(),
+    }
 }
 
 /// The findings about this node.

@@ -21,8 +21,8 @@ const ATTEMPT_DEADLINE: Duration = Duration::from_secs(6);
 /// The stored logins and their credentials, by fingerprint.
 type Logins = BTreeMap<Vec<u8>, (StoredLogin, RegistryLogin)>;
 
-/// Returns the findings about rejected logins, and a note about those that could not be checked.
-pub async fn check_logins(ctx: &ManagerContext, is_viewer: bool) -> (Vec<Finding>, Option<String>) {
+/// Returns a note about the logins that could not be checked.
+pub async fn try_logins(ctx: &ManagerContext, is_viewer: bool) -> Option<String> {
     let stored = ctx.replica.read(stored_logins);
     let logins: Vec<StoredLogin> = stored.values().map(|(login, _)| login.clone()).collect();
     let due = ctx.health.logins.lock().begin(&logins, is_viewer, now_ms());
@@ -33,8 +33,14 @@ pub async fn check_logins(ctx: &ManagerContext, is_viewer: bool) -> (Vec<Finding
         }
     }
     join_all(attempts).await;
-    let checks = ctx.health.logins.lock();
-    (checks.findings(&logins), checks.note(&logins))
+    ctx.health.logins.lock().note(&logins)
+}
+
+/// The logins that were rejected when they were last tried. `None` if no service stores a login.
+pub fn rejected_logins(ctx: &ManagerContext) -> Option<Vec<Finding>> {
+    let logins: Vec<StoredLogin> =
+        ctx.replica.read(stored_logins).into_values().map(|(login, _)| login).collect();
+    (!logins.is_empty()).then(|| ctx.health.logins.lock().findings(&logins))
 }
 
 fn stored_logins(state: &State) -> Logins {

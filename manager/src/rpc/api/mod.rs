@@ -19,7 +19,7 @@ mod image;
 mod job;
 mod liveness;
 mod lock;
-mod logins;
+pub mod logins;
 mod network;
 pub(crate) mod node;
 mod page;

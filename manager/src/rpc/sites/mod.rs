@@ -1,15 +1,16 @@
-//! Gathers the facts from which [`swarm_health::sites`] says why a site does not work. `doctor` needs no quorum for it.
+//! Gathers the facts from which [`swarm_health::sites`] says why a site does not work. This needs no quorum.
 
 mod probes;
 mod records;
 
 use crate::rpc::ManagerContext;
+use parking_lot::Mutex;
 pub use probes::current_edge_nodes;
-use probes::{ask_edge_nodes, check_names, try_ports};
+use probes::{Occasion, ask_edge_nodes, check_names, try_ports};
 pub use records::read_certificates;
 use records::read_facts;
-use std::collections::{BTreeMap, BTreeSet};
-use swarm_health::sites::SiteFacts;
+use std::collections::BTreeSet;
+use swarm_health::sites::{NameChecks, SiteFacts, SiteHealth};
 use swarm_model::{Node, ServiceId, SiteName};
 use swarm_state::State;
 
@@ -18,33 +19,47 @@ pub async fn facts_for_deploy(ctx: &ManagerContext, services: &BTreeSet<ServiceI
     let mut facts = read_facts(ctx, services);
     // The revision is read after the facts, so a node that has it also has their routes and certificates.
     let revision = ctx.replica.read(|state| state.revision());
-    ask_edge_nodes(ctx, services, Some(revision), &mut facts).await;
+    ask_edge_nodes(ctx, services, Occasion::Deploy(revision), &mut facts).await;
     let names = facts.names_to_check();
-    let faults = check_names(ctx, names, facts.settings.http_port).await;
-    add_name_faults(&mut facts, faults);
+    let checks = check_names(ctx, names, facts.settings.http_port).await;
+    facts.add_name_checks(&checks);
     facts
 }
 
 /// Also checks every name, and the ports of the edge nodes. `None` without routes.
-pub async fn facts_for_doctor(ctx: &ManagerContext) -> Option<SiteFacts> {
-    let services: BTreeSet<ServiceId> =
-        ctx.replica.read(|state| state.routed_services().map(|service| service.id).collect());
-    if services.is_empty() {
-        return None;
-    }
+pub async fn facts_for_doctor(ctx: &ManagerContext, known: &Mutex<NameChecks>) -> Option<SiteFacts> {
+    let services = routed_services(ctx)?;
     let mut facts = read_facts(ctx, &services);
     let names: Vec<SiteName> = facts.resolvable_hosts().map(|(name, _)| name.clone()).collect();
     let of_names = check_names(ctx, names, facts.settings.http_port);
-    let (faults, ()) = tokio::join!(of_names, examine_edge_nodes(ctx, &services, &mut facts));
-    add_name_faults(&mut facts, faults);
+    let (checks, ()) =
+        tokio::join!(of_names, examine_edge_nodes(ctx, &services, Occasion::Doctor, &mut facts));
+    known.lock().update(checks, &mut facts);
     Some(facts)
 }
 
-/// Says how many names `doctor` had no time for.
-pub fn unchecked_names_note(facts: &SiteFacts) -> Option<String> {
-    let unchecked = facts.resolvable_hosts().filter(|(_, host)| host.name_faults.is_none()).count();
-    (unchecked > 0)
-        .then(|| format!("The time ran out before {unchecked} of the routes' host names were checked."))
+/// Like [`facts_for_doctor`], but cheap enough to repeat.
+pub async fn routine_facts(ctx: &ManagerContext, known: &Mutex<NameChecks>) -> Option<SiteFacts> {
+    let services = routed_services(ctx)?;
+    let mut facts = read_facts(ctx, &services);
+    examine_edge_nodes(ctx, &services, Occasion::Routine, &mut facts).await;
+    let names = known.lock().due(&facts);
+    let checks = check_names(ctx, names, facts.settings.http_port).await;
+    known.lock().update(checks, &mut facts);
+    Some(facts)
+}
+
+/// All routes, as they are listed before their first check.
+pub fn unchecked_routes(state: &State) -> Vec<SiteHealth> {
+    let settings = state.http_settings();
+    let mut sites = Vec::new();
+    for (route, service) in state.routes() {
+        if !state.is_queued(service, route) {
+            let route = state.as_served(route);
+            sites.push(SiteHealth::unchecked(settings.url_of(route), route, service.spec.name.as_str()));
+        }
+    }
+    sites
 }
 
 /// Warns if there are routes and no edge node. `updated` replaces that node's record, which this manager may not have applied yet.
@@ -56,13 +71,19 @@ pub fn no_edge_node_warning(state: &State, updated: Option<&Node>) -> Option<Str
     (state.edge().is_some() && !has_edge_node).then(|| WARNING.to_owned())
 }
 
-async fn examine_edge_nodes(ctx: &ManagerContext, services: &BTreeSet<ServiceId>, facts: &mut SiteFacts) {
-    ask_edge_nodes(ctx, services, None, facts).await;
-    try_ports(facts).await;
+/// `None` if there are none.
+fn routed_services(ctx: &ManagerContext) -> Option<BTreeSet<ServiceId>> {
+    let services: BTreeSet<ServiceId> =
+        ctx.replica.read(|state| state.routed_services().map(|service| service.id).collect());
+    (!services.is_empty()).then_some(services)
 }
 
-fn add_name_faults(facts: &mut SiteFacts, mut faults: BTreeMap<SiteName, Vec<String>>) {
-    for (name, host) in &mut facts.hosts {
-        host.name_faults = faults.remove(name);
-    }
+async fn examine_edge_nodes(
+    ctx: &ManagerContext,
+    services: &BTreeSet<ServiceId>,
+    occasion: Occasion,
+    facts: &mut SiteFacts,
+) {
+    ask_edge_nodes(ctx, services, occasion, facts).await;
+    try_ports(facts).await;
 }

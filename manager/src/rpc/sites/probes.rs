@@ -8,8 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
-use swarm_health::sites::{ConnectFailure, EdgeReport, ReadyTask, RequestResult, SiteFacts};
+use swarm_health::sites::{
+    ConnectFailure, EdgeReport, NameCheck, ReadyTask, RequestResult, RoutedService, SiteFacts,
+};
 use swarm_model::{HttpChallenge, NodeId, Revision, ServiceId, SiteName, is_control_character};
+use swarm_os::now_ms;
 use swarm_proto::v1::{self, answer, question};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -22,6 +25,8 @@ const ALL_NODES: Limits = Limits { concurrent: 256, total: Duration::from_secs(5
 const ALL_PORTS: Limits = Limits { concurrent: 256, total: Duration::from_secs(2) };
 /// Each lookup occupies a thread. One name takes up to five seconds.
 const ALL_NAMES: Limits = Limits { concurrent: 64, total: Duration::from_secs(6) };
+/// In a routine check, only this many edge nodes connect to the tasks, so that the load on a task does not grow with the cluster.
+const MAX_ROUTINE_CALLERS: usize = 5;
 /// A node's error is repeated for each route.
 const MAX_ERROR_CHARS: usize = 300;
 
@@ -36,21 +41,32 @@ async fn run_probes<T>(probes: Vec<impl Future<Output = T>>, limits: Limits) -> 
     results.take_until(sleep(limits.total)).collect().await
 }
 
-/// Adds the reports of the connected edge nodes to `facts`. A node is behind unless it acknowledges `revision`, if there is one.
+/// Why the edge nodes are asked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Occasion {
+    /// A node is behind unless it acknowledges this revision.
+    Deploy(Revision),
+    Doctor,
+    Routine,
+}
+
+/// Adds the reports of the connected edge nodes to `facts`.
 pub(super) async fn ask_edge_nodes(
     ctx: &ManagerContext,
     services: &BTreeSet<ServiceId>,
-    revision: Option<Revision>,
+    occasion: Occasion,
     facts: &mut SiteFacts,
 ) {
+    let revision = if let Occasion::Deploy(revision) = occasion { Some(revision) } else { None };
     let services = services.iter().map(ToString::to_string).collect();
-    // Only a deploy waits for a revision, and it does not judge the results of requests.
-    let check = v1::CheckEdge { services, with_results: revision.is_none() };
+    // A deploy does not judge the results of requests.
+    let with_tasks = v1::CheckEdge { services, with_results: revision.is_none(), skips_tasks: false };
+    let without_tasks = v1::CheckEdge { skips_tasks: true, with_results: true, services: Vec::new() };
     let mut requests = Vec::new();
-    for edge in &facts.edges {
-        if edge.report != EdgeReport::Down {
-            requests.push(ask_edge_node(ctx, edge.node.id, revision, &check));
-        }
+    for edge in facts.edges.iter().filter(|edge| edge.report != EdgeReport::Down) {
+        let skips_tasks = occasion == Occasion::Routine && requests.len() >= MAX_ROUTINE_CALLERS;
+        let check = if skips_tasks { &without_tasks } else { &with_tasks };
+        requests.push(ask_edge_node(ctx, edge.node.id, revision, check));
     }
     let statuses = run_probes(requests, ALL_NODES).await;
     add_statuses(facts, &statuses.into_iter().flatten().collect());
@@ -101,7 +117,7 @@ async fn acknowledges(ctx: &ManagerContext, node: NodeId, revision: Revision) ->
 
 /// The state decides which tasks there are, so a node cannot add any.
 fn add_statuses(facts: &mut SiteFacts, statuses: &BTreeMap<NodeId, v1::EdgeStatus>) {
-    let tasks = facts.services.iter_mut().flat_map(|service| &mut service.ready);
+    let tasks = facts.services.iter_mut().flat_map(RoutedService::tasks_mut);
     let mut tasks: BTreeMap<String, &mut ReadyTask> =
         tasks.map(|task| (task.endpoint.to_string(), task)).collect();
     for edge in &mut facts.edges {
@@ -173,19 +189,19 @@ async fn if_closed(addr: SocketAddr) -> Option<SocketAddr> {
     is_closed.then_some(addr)
 }
 
-/// Returns the faults of each name that was checked in time.
+/// Returns the result of each name that was checked in time.
 pub(super) async fn check_names(
     ctx: &ManagerContext,
     names: Vec<SiteName>,
     http_port: u16,
-) -> BTreeMap<SiteName, Vec<String>> {
+) -> BTreeMap<SiteName, NameCheck> {
     let Some(cluster) = ctx.replica.read(|state| Some(state.cluster()?.id)) else { return BTreeMap::new() };
     let challenge = HttpChallenge::of_cluster(cluster);
     let checks: Vec<_> = names.into_iter().map(|name| check_name(name, http_port, &challenge)).collect();
     run_probes(checks, ALL_NAMES).await.into_iter().collect()
 }
 
-async fn check_name(name: SiteName, http_port: u16, challenge: &HttpChallenge) -> (SiteName, Vec<String>) {
-    let faults = swarm_acme::fetch_challenge(&name, http_port, challenge).await;
-    (name, faults.iter().map(ToString::to_string).collect())
+async fn check_name(name: SiteName, http_port: u16, challenge: &HttpChallenge) -> (SiteName, NameCheck) {
+    let (addresses, faults) = swarm_acme::check_site(&name, http_port, challenge).await;
+    (name, NameCheck { at_ms: now_ms(), addresses, faults: faults.iter().map(ToString::to_string).collect() })
 }

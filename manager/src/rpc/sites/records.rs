@@ -10,8 +10,8 @@ use swarm_health::sites::{
     Validity,
 };
 use swarm_model::{
-    Htpasswd, Node, NodeState, SecretOrConfigData, Service, ServiceId, SiteCertificate, SiteName, Task,
-    routes_needing_login_checks,
+    Htpasswd, Node, NodeState, Readiness, SecretOrConfigData, Service, ServiceId, SiteCertificate, SiteName,
+    Task, routes_needing_login_checks,
 };
 use swarm_os::now_ms;
 use swarm_planner::{count_wanted, is_node_lost};
@@ -40,7 +40,7 @@ pub(super) fn read_facts(ctx: &ManagerContext, services: &BTreeSet<ServiceId>) -
     let routes = facts.services.iter().flat_map(|service| &service.routes);
     let hosts: BTreeSet<&SiteName> = routes.map(|route| &route.host).collect();
     for (host, certificate) in read_certificates(ctx, |host| hosts.contains(host)) {
-        facts.hosts.insert(host, HostFacts { certificate, name_faults: None });
+        facts.hosts.insert(host, HostFacts { certificate, name_faults: None, addresses: Vec::new() });
     }
     facts
 }
@@ -136,17 +136,26 @@ fn routed_service(state: &State, service: &Service, now_ms: u64) -> RoutedServic
             .map(|route| state.as_served(route).clone())
             .collect(),
         wanted: count_wanted(state, service, now_ms),
-        ready: state.tasks_of(&service.id).filter_map(|task| ready_task(state, task, now_ms)).collect(),
+        ready: state
+            .tasks_of(&service.id)
+            .filter_map(|task| routed_task(state, task, Readiness::Ready, now_ms))
+            .collect(),
+        starting: state.tasks_of(&service.id).filter_map(|task| starting_task(state, task, now_ms)).collect(),
         has_clear_text_hop: state.network_with_clear_text_hop(spec).is_some(),
         has_confirmed_logins: service.stack.as_deref().is_some_and(|stack| state.has_confirmed_logins(stack)),
     }
 }
 
-fn ready_task(state: &State, task: &Task, now_ms: u64) -> Option<ReadyTask> {
+fn starting_task(state: &State, task: &Task, now_ms: u64) -> Option<(ReadyTask, String)> {
+    Some((routed_task(state, task, Readiness::Starting, now_ms)?, task.status.without_details().message))
+}
+
+/// `None` unless the task's endpoint has this readiness.
+fn routed_task(state: &State, task: &Task, readiness: Readiness, now_ms: u64) -> Option<ReadyTask> {
     let mut endpoints = task.endpoints.iter().filter_map(|id| state.endpoint(id));
     let endpoint = endpoints.find(|endpoint| endpoint.route_target.is_some())?;
     let node = state.node(&task.node).filter(|node| !is_node_lost(node, now_ms))?;
-    (task.wanted && endpoint.readiness.is_ready()).then(|| ReadyTask {
+    (task.wanted && endpoint.readiness == readiness).then(|| ReadyTask {
         endpoint: endpoint.id,
         slot: task.slot,
         node: NodeRef { id: node.id, hostname: node.hostname.clone() },

@@ -7,6 +7,8 @@
 //! parses the part before the colon and generates the commands again. That lets it join the findings of several nodes,
 //! and replace commands of older releases, which open the port to everybody.
 
+mod choice;
+
 use crate::commands::{
     Direction, FirewallRule, Traffic, by_family, firewalld_accept, iptables_accept, nft_accept, ufw_allow,
 };
@@ -15,6 +17,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+pub use choice::{Firewalls, choose_commands, hosts_to_ask};
 use core::net::IpAddr;
 use ipnet::IpNet;
 
@@ -22,6 +25,10 @@ use ipnet::IpNet;
 const MAX_NAMED: usize = 4;
 /// The maximum number of addresses in a command. Once these are let through, the next examination names the others.
 const MAX_ADDRESSES: usize = 32;
+
+const SAVE_RULES: &str = "; save iptables and nftables rules so that they survive a reboot";
+const LOOK_ELSEWHERE: &str =
+    "If that does not help, the sending host or something between the hosts drops them";
 
 /// Another node, by its name and address.
 type Peer = (String, IpAddr);
@@ -91,8 +98,7 @@ fn fix(openings: &[Opening]) -> String {
     let mut sentences: Vec<String> =
         hosts_by_rule.iter().take(MAX_NAMED).map(|(rule, hosts)| rule.sentence(hosts)).collect();
     if openings.iter().any(|opening| opening.direction == Direction::In) {
-        sentences
-            .push("If that does not help, the sending host or something between the hosts drops them".into());
+        sentences.push(LOOK_ELSEWHERE.into());
     }
     sentences.join(". ")
 }
@@ -137,9 +143,7 @@ fn commands(direction: Direction, traffic: Traffic, addresses: &[IpNet]) -> Stri
         rules.collect::<Vec<_>>().join(" and ")
     };
     let (iptables, nft) = (rules(iptables_accept), rules(nft_accept));
-    let others = format!(
-        "{iptables} (iptables), or {nft} (nftables); save iptables and nftables rules so that they survive a reboot"
-    );
+    let others = format!("{iptables} (iptables), or {nft} (nftables){SAVE_RULES}");
     match direction {
         Direction::In => {
             let firewalld = firewalld_accept(traffic, addresses);

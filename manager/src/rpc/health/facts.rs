@@ -1,121 +1,27 @@
-//! Keeps the list of everything that is wrong in the cluster, from what nodes report and what this manager knows.
+//! Reads the facts about nodes, managers, services, releases and backups that a manager has without asking.
 
 use crate::peers::survey;
 use crate::rpc::ManagerContext;
 use crate::rpc::backup_status::backup_facts;
 use crate::rpc::unhealthy_releases::unhealthy_releases;
 use crate::rpc::unhealthy_services::unhealthy_services;
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::time::{Duration, Instant};
 use swarm_health::host::MANAGER_DISK_FULL;
 use swarm_health::{
-    AddressShortage, Answers, ClusterCheck, ClusterFacts, ClusterFinding, ClusterReport, Finding,
-    LoginChecks, ManagerFacts, NodeFacts, NodeRef, QUESTIONS_LEVEL, SharedName, merge,
+    AddressShortage, Answers, ClusterFacts, ClusterFinding, Finding, ManagerFacts, NodeFacts, NodeRef,
+    QUESTIONS_LEVEL, SharedName, two_managers,
 };
 use swarm_model::{DnsName, Node, NodeId, NodeState};
 use swarm_os::now_ms;
 use swarm_state::State;
 use swarm_state::losses::Presence;
-use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
-
-/// How often the list is rebuilt if no node reports anything.
-const INTERVAL: Duration = Duration::from_secs(2);
-/// Pause after each update, so that changes within this time lead to one further update.
-const SETTLE: Duration = Duration::from_millis(200);
-
-pub type FindingList = Arc<Vec<ClusterFinding>>;
-
-#[derive(Default)]
-pub struct ClusterHealth {
-    check: Mutex<ClusterCheck>,
-    findings: watch::Sender<FindingList>,
-    /// The nodes that are dead according to [`Self::findings`].
-    dead: Mutex<BTreeSet<NodeId>>,
-    pub logins: Mutex<LoginChecks>,
-}
-
-impl ClusterHealth {
-    /// Returns the findings of the whole cluster, the worst first, without asking any node.
-    pub fn findings(&self) -> FindingList {
-        self.findings.borrow().clone()
-    }
-
-    /// True if a finding says that this node is dead.
-    pub fn names_dead(&self, node: NodeId) -> bool {
-        self.dead.lock().contains(&node)
-    }
-
-    pub fn watch(&self) -> watch::Receiver<FindingList> {
-        self.findings.subscribe()
-    }
-
-    /// Checks the cluster again after nodes were queried. Returns the findings, and the nodes that are dead.
-    ///
-    /// `newer` has the reports of the nodes that responded, and `silent` the nodes that did not. A node's own findings are listed only if
-    /// `is_selected` accepts the node.
-    pub fn examined(
-        &self,
-        ctx: &ManagerContext,
-        newer: BTreeMap<NodeId, Vec<Finding>>,
-        silent: BTreeSet<NodeId>,
-        is_selected: impl Fn(&NodeId) -> bool,
-    ) -> (Vec<ClusterFinding>, BTreeSet<NodeId>) {
-        let answers = Answers { answered: newer.keys().copied().collect(), silent };
-        let mut reports = ctx.findings.all(Instant::now());
-        reports.extend(newer);
-        let ClusterReport { findings, dead } = self.run_check(ctx, &reports, &answers);
-        reports.retain(|node, _| is_selected(node));
-        (merge(findings, reports.into_values().flatten().collect(), &dead), dead)
-    }
-
-    /// Rebuilds the list from the reports that nodes have sent on their own. Queries no node.
-    fn refresh(&self, ctx: &ManagerContext) {
-        let reports = ctx.findings.all(Instant::now());
-        let ClusterReport { findings: cluster_findings, dead } =
-            self.run_check(ctx, &reports, &Answers::default());
-        let findings = merge(cluster_findings, reports.into_values().flatten().collect(), &dead);
-        *self.dead.lock() = dead;
-        self.findings.send_if_modified(|shown| {
-            let changed = **shown != findings;
-            if changed {
-                *shown = Arc::new(findings);
-            }
-            changed
-        });
-    }
-
-    fn run_check(
-        &self,
-        ctx: &ManagerContext,
-        reports: &BTreeMap<NodeId, Vec<Finding>>,
-        answers: &Answers,
-    ) -> ClusterReport {
-        let facts = facts(ctx, reports, answers);
-        self.check.lock().check(&facts, answers)
-    }
-}
-
-/// Keeps [`ClusterHealth`] up to date until stopped.
-pub async fn watch_cluster(ctx: Arc<ManagerContext>, stop: CancellationToken) {
-    let mut reports = ctx.findings.watch();
-    let work = async {
-        loop {
-            ctx.health.refresh(&ctx);
-            tokio::time::sleep(SETTLE).await;
-            tokio::select! {
-                () = tokio::time::sleep(INTERVAL) => {}
-                Ok(()) = reports.changed() => {}
-            }
-        }
-    };
-    stop.run_until_cancelled(work).await;
-}
 
 /// Reads only what may be wrong, so that the check costs little in a large cluster.
-fn facts(ctx: &ManagerContext, reports: &BTreeMap<NodeId, Vec<Finding>>, answers: &Answers) -> ClusterFacts {
+pub(super) fn facts(
+    ctx: &ManagerContext,
+    reports: &BTreeMap<NodeId, Vec<Finding>>,
+    answers: &Answers,
+) -> ClusterFacts {
     let (managers, silent) = (manager_facts(ctx, reports, answers), &answers.silent);
     let now_ms = now_ms();
     let refused = ctx.replica.address_refusals().recent(now_ms);
@@ -247,4 +153,15 @@ fn manager_facts(
 /// A manager with a full disk stores no changes.
 fn stops_manager(finding: &Finding) -> bool {
     finding.code == MANAGER_DISK_FULL
+}
+
+pub(super) fn check_manager_count(state: &State, others: &[ClusterFinding]) -> Option<Finding> {
+    if state.managers().len() != 2 {
+        return None;
+    }
+    // Neither the number of managers nor the proposed promotion depends on which managers respond.
+    let losses = state.losses(|_| Presence::Answers);
+    let workers = losses.promotion.iter().flat_map(|promotion| &promotion.workers);
+    let to_promote: Vec<&str> = workers.map(|(host, _)| host.as_str()).collect();
+    two_managers(losses.voters, &to_promote, others)
 }

@@ -1,0 +1,129 @@
+//! Concludes whether each site is up.
+
+use super::problem::{Cause, Problem, RouteState};
+use super::{EdgeFacts, EdgeReport, ReadyTask, RoutedService, SiteFacts};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use swarm_model::HttpRoute;
+
+/// A site has the last of these states that one of its problems causes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SiteState {
+    Up,
+    /// Some requests or clients may fail.
+    Degraded,
+    /// Its certificate is being ordered.
+    Starting,
+    /// It was not checked yet, or no edge node has responded.
+    Unknown,
+    Down,
+    /// Its service is scaled to zero.
+    Stopped,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SiteHealth {
+    pub url: String,
+    /// As returned by [`HttpRoute::name`].
+    pub route: String,
+    pub service: String,
+    pub state: SiteState,
+    /// A sentence. Empty if the site is up.
+    pub reason: String,
+    pub certificate_expires_ms: Option<u64>,
+}
+
+impl SiteHealth {
+    pub fn unchecked(url: String, route: &HttpRoute, service: &str) -> Self {
+        Self {
+            url,
+            route: route.name(),
+            service: service.into(),
+            state: SiteState::Unknown,
+            reason: "The route has not been checked yet.".into(),
+            certificate_expires_ms: None,
+        }
+    }
+}
+
+/// Names what a list of problems cannot cover, as in `2 sites`.
+pub fn unchecked_sites(sites: &[SiteHealth]) -> Option<String> {
+    let mut unknown = sites.iter().filter(|site| site.state == SiteState::Unknown);
+    let first = unknown.next()?;
+    Some(match unknown.count() {
+        0 => first.url.clone(),
+        more => format!("{} sites", more + 1),
+    })
+}
+
+/// A state, and the sentence that explains it.
+type Symptom = (SiteState, String);
+
+impl SiteFacts {
+    pub fn site_health(&self) -> Vec<SiteHealth> {
+        let of_edges = self.edge_symptom();
+        self.routes().map(|(service, route)| self.health_of(service, route, of_edges.clone())).collect()
+    }
+
+    fn health_of(&self, service: &RoutedService, route: &HttpRoute, of_edges: Option<Symptom>) -> SiteHealth {
+        let of_host = self.host_problems(&route.host).into_iter().filter_map(host_symptom);
+        let failures = self.logins.problems(route).into_iter().chain(self.server_errors(route));
+        let symptoms = failures
+            .map(|problem| (SiteState::Down, problem.reason))
+            .chain(of_host)
+            .chain(target_symptom(service, route))
+            .chain(of_edges);
+        // Of equal states the last one wins, so causes follow their effects.
+        let (state, reason) =
+            symptoms.max_by_key(|(state, _)| *state).unwrap_or((SiteState::Up, String::new()));
+        let validity = self.hosts.get(&route.host).and_then(|host| host.certificate.validity());
+        SiteHealth {
+            state,
+            reason,
+            certificate_expires_ms: validity.map(|validity| validity.not_after_ms),
+            ..SiteHealth::unchecked(self.settings.url_of(route), route, &service.name)
+        }
+    }
+
+    fn edge_symptom(&self) -> Option<Symptom> {
+        let worst = self.edge_problems().into_iter().max_by_key(|problem| problem.state);
+        let mut serving = self.edges.iter().filter(|edge| edge.report == EdgeReport::Serves).peekable();
+        if serving.peek().is_none() {
+            let may_serve =
+                self.edges.iter().any(|edge| matches!(edge.report, EdgeReport::Behind | EdgeReport::Silent));
+            return Some((if may_serve { SiteState::Unknown } else { SiteState::Down }, worst?.reason));
+        }
+        let is_blocked =
+            |edge: &&EdgeFacts| !edge.closed_ports.is_empty() && !self.do_clients_bypass_firewall(edge);
+        if let Some(edge) = serving.find(is_blocked) {
+            let reason = format!("A firewall blocks the ports of edge node {}.", edge.node.hostname);
+            return Some((SiteState::Degraded, reason));
+        }
+        // A proxy keeps serving while it catches up, and while its daemon restarts.
+        let lasting = self.edge_problems().into_iter().rfind(|problem| problem.state != RouteState::Pending);
+        lasting.map(|problem| (SiteState::Degraded, problem.reason))
+    }
+}
+
+fn host_symptom(problem: Problem) -> Option<Symptom> {
+    let state = match (problem.cause, problem.state) {
+        (Some(Cause::Name), _) => SiteState::Degraded,
+        (_, RouteState::Works) => return None,
+        (Some(Cause::Expired), _) | (_, RouteState::Unreachable | RouteState::Failed) => SiteState::Down,
+        (_, RouteState::Pending) => SiteState::Starting,
+    };
+    Some((state, problem.reason))
+}
+
+fn target_symptom(service: &RoutedService, route: &HttpRoute) -> Option<Symptom> {
+    let target = route.target()?;
+    let problem = service.problems(route).into_iter().next()?;
+    let fails = |task: &ReadyTask| task.failures.keys().any(|port| service.may_serve(*port, target));
+    let state = match service.ready.iter().all(fails) {
+        true if service.wanted == 0 => SiteState::Stopped,
+        true => SiteState::Down,
+        false => SiteState::Degraded,
+    };
+    Some((state, problem.reason))
+}

@@ -1,0 +1,152 @@
+//! Keeps the one list of the cluster's problems, which `doctor`, the dashboards, events and metrics all show.
+//!
+//! The list has three sources: what nodes report, what this manager knows ([`facts`]), and what it has to ask for ([`probes`]). `doctor`
+//! only renews them first, and does not wait for a problem to last.
+
+mod facts;
+mod firewalls;
+mod host_loss;
+mod probes;
+
+use crate::rpc::ManagerContext;
+use crate::rpc::unhealthy_services::unexplained_outages;
+use facts::{check_manager_count, facts};
+use firewalls::KnownFirewalls;
+pub use firewalls::choose_firewall_commands;
+pub use host_loss::host_loss_notes;
+use parking_lot::Mutex;
+pub use probes::{Probe, Probes, probe_cluster};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use swarm_health::{
+    Answers, ClusterCheck, ClusterFinding, ClusterReport, Finding, LastingFindings, LoginChecks, merge,
+    sort_findings,
+};
+use swarm_model::NodeId;
+use swarm_os::now_ms;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+/// How often the list is rebuilt if no node reports anything.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// Pause after each update, so that changes within this time lead to one further update.
+const SETTLE: Duration = Duration::from_millis(200);
+/// A restart takes a service down for a moment, and a cluster has two managers until the third has joined.
+const PASSING_MS: u64 = 20_000;
+
+pub type FindingList = Arc<Vec<ClusterFinding>>;
+
+#[derive(Default)]
+pub struct ClusterHealth {
+    check: Mutex<ClusterCheck>,
+    findings: watch::Sender<FindingList>,
+    /// The nodes that are dead according to [`Self::findings`].
+    dead: Mutex<BTreeSet<NodeId>>,
+    /// The part of the list that needs no probe. It may explain what a probe finds.
+    unprobed: Mutex<Vec<ClusterFinding>>,
+    /// The findings that ordinary changes cause for up to [`PASSING_MS`].
+    passing: Mutex<LastingFindings>,
+    firewalls: KnownFirewalls,
+    pub probes: Probes,
+    pub logins: Mutex<LoginChecks>,
+}
+
+impl ClusterHealth {
+    /// Returns the findings of the whole cluster, the worst first, without asking any node.
+    pub fn findings(&self) -> FindingList {
+        self.findings.borrow().clone()
+    }
+
+    /// True if a finding says that this node is dead.
+    pub fn names_dead(&self, node: NodeId) -> bool {
+        self.dead.lock().contains(&node)
+    }
+
+    pub fn watch(&self) -> watch::Receiver<FindingList> {
+        self.findings.subscribe()
+    }
+
+    /// Checks the cluster again after nodes were queried. Returns the findings, and the nodes that are dead.
+    ///
+    /// `newer` has the reports of the nodes that responded, and `silent` the nodes that did not. A node's own findings are listed only if
+    /// `is_selected` accepts the node.
+    pub fn examined(
+        &self,
+        ctx: &ManagerContext,
+        newer: BTreeMap<NodeId, Vec<Finding>>,
+        silent: BTreeSet<NodeId>,
+        is_selected: impl Fn(&NodeId) -> bool,
+    ) -> (Vec<ClusterFinding>, BTreeSet<NodeId>) {
+        let answers = Answers { answered: newer.keys().copied().collect(), silent };
+        let mut reports = ctx.findings.all(Instant::now());
+        reports.extend(newer);
+        let ClusterReport { findings, dead } = self.run_check(ctx, &reports, &answers);
+        reports.retain(|node, _| is_selected(node));
+        (merge(findings, reports.into_values().flatten().collect(), &dead), dead)
+    }
+
+    /// Adds the remaining findings to those of [`Self::examined`]. The list keeps them too, so that all views agree with `doctor`.
+    pub fn complete(&self, ctx: &ManagerContext, findings: &mut Vec<ClusterFinding>, probe: Probe) {
+        let probed = self.probes.record(probe, findings);
+        findings.extend(probed);
+        self.add_passing(ctx, findings, 0);
+    }
+
+    fn add_passing(&self, ctx: &ManagerContext, findings: &mut Vec<ClusterFinding>, delay_ms: u64) {
+        let now_ms = now_ms();
+        let mut found = ctx.replica.read(|state| unexplained_outages(state, findings, now_ms));
+        found
+            .extend(ctx.replica.read(|state| check_manager_count(state, findings)).map(ClusterFinding::from));
+        let mut passing = self.passing.lock();
+        passing.update(found, now_ms, delay_ms);
+        findings.extend(passing.listed().cloned());
+        sort_findings(findings);
+    }
+
+    /// Rebuilds the list from the reports that nodes have sent on their own. Queries no node.
+    fn refresh(&self, ctx: &ManagerContext) {
+        let reports = ctx.findings.all(Instant::now());
+        let ClusterReport { findings: cluster_findings, dead } =
+            self.run_check(ctx, &reports, &Answers::default());
+        let mut findings = merge(cluster_findings, reports.into_values().flatten().collect(), &dead);
+        self.unprobed.lock().clone_from(&findings);
+        findings.extend(self.probes.findings());
+        self.add_passing(ctx, &mut findings, PASSING_MS);
+        self.firewalls.apply(&mut findings);
+        *self.dead.lock() = dead;
+        self.findings.send_if_modified(|shown| {
+            let changed = **shown != findings;
+            if changed {
+                *shown = Arc::new(findings);
+            }
+            changed
+        });
+    }
+
+    fn run_check(
+        &self,
+        ctx: &ManagerContext,
+        reports: &BTreeMap<NodeId, Vec<Finding>>,
+        answers: &Answers,
+    ) -> ClusterReport {
+        let facts = facts(ctx, reports, answers);
+        self.check.lock().check(&facts, answers)
+    }
+}
+
+/// Keeps [`ClusterHealth`] up to date until stopped.
+pub async fn watch_cluster(ctx: Arc<ManagerContext>, stop: CancellationToken) {
+    let mut reports = ctx.findings.watch();
+    let work = async {
+        loop {
+            ctx.health.refresh(&ctx);
+            tokio::time::sleep(SETTLE).await;
+            tokio::select! {
+                () = tokio::time::sleep(INTERVAL) => {}
+                Ok(()) = reports.changed() => {}
+            }
+        }
+    };
+    stop.run_until_cancelled(work).await;
+}
