@@ -83,6 +83,7 @@ mod restored_disks;
 mod roles;
 mod runtimes;
 mod secrets;
+mod service_create;
 mod service_engines;
 mod service_files;
 mod service_logs;

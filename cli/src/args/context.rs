@@ -17,6 +17,8 @@ pub enum ContextCommand {
     Update(ContextUseArgs),
     /// Select the context for later commands; `default` is the local daemon
     Use(ContextUseArgs),
+    /// Print the name of the current context
+    Show,
     /// List contexts
     #[command(visible_alias = "list")]
     Ls(ContextLsArgs),

@@ -1,8 +1,10 @@
-//! Rewrites unambiguous arguments that clap rejects: `--internal=true`, which Docker's commands accept, and a list that
-//! ends with a comma.
+//! Rewrites unambiguous arguments that clap rejects: `--internal=true` and `service create --host NAME:IP`, which Docker's commands
+//! accept, and a list that ends with a comma.
 
 use super::Cli;
+use super::docker_hints::command_path;
 use super::groups::with_grouped_help;
+use super::spec_values::extra_host;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Error};
 use std::ffi::OsString;
@@ -19,7 +21,7 @@ pub fn parse(mut line: Vec<OsString>) -> Result<ArgMatches, Error> {
             }
             Err(error) => error,
         };
-        // Each correction makes the line shorter, so the loop ends.
+        // No correction applies to its own result, so the loop ends.
         line = corrected(line, &error).ok_or(error)?;
     }
 }
@@ -40,8 +42,25 @@ fn corrected(line: Vec<OsString>, error: &Error) -> Option<Vec<OsString>> {
     match error.kind() {
         ErrorKind::TooManyValues => without_boolean_value(line, flag, value),
         ErrorKind::ValueValidation if value.is_empty() => without_trailing_comma(line, flag),
+        ErrorKind::ValueValidation if flag == "--host" && extra_host(value).is_ok() => {
+            with_add_host(line, value)
+        }
         _ => None,
     }
+}
+
+/// `--host` is the global flag that says where to connect, and `NAME:IP` is no valid value of it.
+fn with_add_host(mut line: Vec<OsString>, value: &str) -> Option<Vec<OsString>> {
+    let joined = OsString::from(format!("--host={value}"));
+    let is_separate = |at: usize| line.get(at..at + 2).is_some_and(|pair| pair == ["--host", value]);
+    let at = (0..line.len()).find(|at| is_separate(*at) || line.get(*at) == Some(&joined))?;
+    let end = if is_separate(at) { at + 2 } else { at + 1 };
+    let before = line.iter().take(at).skip(1).map(|word| word.to_string_lossy().into_owned());
+    if command_path(before) != "service create" {
+        return None;
+    }
+    line.splice(at..end, [format!("--add-host={value}").into()]);
+    Some(line)
 }
 
 /// Turns `--flag=true` into `--flag`, and removes `--flag=false`.

@@ -1,4 +1,5 @@
-//! Tips for Docker users: when a Docker command or flag does not exist here, the error says what to use instead.
+//! Tips for Docker users: when a Docker command or flag does not exist here, the error says what to use instead. clap's guess of a
+//! similar spelling is only for typos, so no word of Docker's client gets one.
 
 use super::Cli;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -22,7 +23,7 @@ const COMMAND_HINTS: &[Hint] = &[
     (TOP, &["logs", "log"], "use `swarmctl service logs SERVICE` or `swarmctl stack logs STACK`"),
     (&["", "stack"], &["scale"], "use `swarmctl service scale SERVICE=NUMBER`"),
     (&[""], &["rollback"], "use `swarmctl stack rollback STACK` or `swarmctl service rollback SERVICE`"),
-    (&["", "stack"], &["services"], "use `swarmctl service ls --filter stack=STACK`"),
+    (TOP, &["services"], "use `swarmctl service ls` or `swarmctl stack services STACK`"),
     (&["", "service"], &["task", "tasks"], "use `swarmctl service ps SERVICE`"),
     (&["", "stack"], &["restart"], "use `swarmctl service restart SERVICE`"),
     (&["job"], &["logs", "ps", "inspect", "rm"], "a job is a service: use `swarmctl service logs`, `service ps`, `service inspect` or `service rm`"),
@@ -30,8 +31,7 @@ const COMMAND_HINTS: &[Hint] = &[
     (TOP_OR_SERVICE, &["stop", "kill"], "to stop a service, use `swarmctl service scale SERVICE=0`"),
     (&["service", "stack"], &["attach"], EXEC),
     (&["stack"], &["exec"], EXEC),
-    (&["service"], &["create"], "describe the service in a Compose file, and use `swarmctl stack deploy -c FILE STACK`"),
-    (&["stack"], &["inspect"], "use `swarmctl service ls --filter stack=STACK` and `service inspect SERVICE`"),
+    (&["stack"], &["inspect"], "use `swarmctl stack services STACK` and `service inspect SERVICE`"),
     (&["secret", "config"], &["update"], "to change the content, edit the stack's file and deploy again, or create one with a new name"),
     (&["volume"], &["create"], "a volume is created when a task first mounts it, or by `swarmctl volume import`"),
     (&["volume"], &["prune"], "use `swarmctl volume ls --filter status=unused` and `volume rm NAME`"),
@@ -45,12 +45,16 @@ const COMMAND_HINTS: &[Hint] = &[
     (TOP, &["disconnect"], "use `swarmctl network disconnect NETWORK SANDBOX`"),
     // Other Docker commands
     (TOP, &["docker"], "omit `docker`, as in `swarmctl service ls`"),
-    (TOP, &["swarm"], "omit `swarm`, as in `swarmctl init` or `swarmctl join`"),
     (TOP, &["ls", "list"], "use `swarmctl service ls`, `stack ls`, `node ls` or `network ls`"),
     (TOP, &["inspect"], "name the kind of object, as in `swarmctl service inspect` or `node inspect`"),
-    (TOP, &["create"], "use `swarmctl stack deploy`, `network create`, `secret create` or `config create`"),
+    (TOP, &["create"], "use `swarmctl service create`, `stack deploy`, `network create`, `secret create` or `config create`"),
     (TOP, &["cp"], "use `swarmctl service exec SERVICE -- cat FILE` for a file, or `volume export` and `volume import` for a volume"),
     (TOP, &["container", "rename", "wait"], "use `docker` on the container's node; `swarmctl service ps SERVICE` shows the node"),
+    (TOP, &["login", "logout"], "for a registry, use `docker login`, and deploy with `--with-registry-auth`; for a cluster, use `swarmctl context create`"),
+    (&["", "image"], &["load", "import"], "load the image into your Docker, and use `swarmctl image push IMAGE`"),
+    (&["", "image"], &["save", "tag", "history"], "use `docker` where the image was built; `swarmctl image ls` lists the cluster's images"),
+    (&["context"], &["export", "import"], "on the other machine, use `swarmctl context create` with an identity from `swarmctl user create`"),
+    (&["volume"], &["update"], "volumes have no settings to update; `swarmctl volume move` moves one to another node"),
     (TOP, &["images"], "use `swarmctl image ls`"),
     (TOP, &["push"], "use `swarmctl image push IMAGE`"),
     (TOP, &["rmi"], "use `swarmctl image rm IMAGE`"),
@@ -61,7 +65,6 @@ const COMMAND_HINTS: &[Hint] = &[
     (TOP, &["stats"], "use `swarmctl service stats`, or `swarmctl top` for a live view"),
     (TOP, &["port"], "use `swarmctl service ls` or `swarmctl network inspect ingress` to see published ports"),
     (TOP, &["system"], "use `swarmctl info`, `events` or `network prune`"),
-    (TOP, &["version"], "use `swarmctl --version`, or `swarmctl info` for the daemon's version"),
     (&["", "stack", "service", "job", "image", "secret", "config", "volume", "network", "node", "user"], &["help"], "use `--help`"),
 ];
 const EXEC: &str = "use `swarmctl service exec SERVICE -- CMD`";
@@ -89,16 +92,26 @@ const FLAG_HINTS: &[Hint] = &[
     (&["init"], &["--task-history-limit"], "run `swarmctl update --task-history-limit N` after `init`"),
     (&["init", "update", "ca"], &["--external-ca"], "to use your own root CA, run `swarmctl ca --rotate --ca-cert FILE --ca-key FILE`"),
     (&["update"], &["--image", "--replicas", "--force", "--env-add", "--env-rm"], "to update a service, use `swarmctl service update`"),
-    (&["service update"], &["--rollback"], "use `swarmctl service rollback SERVICE`"),
-    (&["service update"], &["--label-rm"], UPDATE_ELSEWHERE),
-    (LISTS, &["-f"], "use `--filter KEY=VALUE`"),
-    (&["service ps", "stack ps"], &["--no-trunc"], "use `--format json` for full IDs"),
-    (&["service ps", "stack ps", "service logs"], &["--no-resolve"], "omit this flag; `--format json` of `service ps` and `node ls` shows the IDs"),
-];
-const UPDATE_ELSEWHERE: &str = "change the stack file and run `swarmctl stack deploy`, or log in to a manager and run `docker service update` on its Docker API socket";
-#[rustfmt::skip]
-const LISTS: &[&str] = &[
-    "stack ls", "stack ps", "service ls", "service ps", "job ls", "image ls", "secret ls", "config ls", "volume ls", "node ps",
+    (&["stack deploy", "stack config"], &["-f"], "use `-c FILE`"),
+    (&["stack deploy"], &["-q", "--quiet"], "omit this flag; use `--detach`, or redirect standard output"),
+    (&["stack rm"], &["-d", "--detach"], "omit this flag; the command always waits until the stack is gone"),
+    (&["service create", "service update"], &["--isolation", "--credential-spec"], "this flag is for Windows containers, which are not supported"),
+    (&["service create"], &["-v", "--volume"], "use `--mount type=volume,source=NAME,target=PATH`, or `type=bind` for a path of the node"),
+    (&["service create"], &["--restart"], "use `--restart-condition any`, `on-failure` or `none`"),
+    (&["service create"], &["--rm", "-i", "--interactive"], "for a one-off container, use `swarmctl service run SERVICE -- CMD`"),
+    (&["service create"], &["-m", "--memory", "--cpus"], "use `--limit-memory` and `--limit-cpu`"),
+    (&["service create"], &["--network-alias"], "use `--network name=NETWORK,alias=ALIAS`"),
+    (&["service create", "service update"], &["--privileged", "--device", "--gpus"], "describe the service in a stack file, and use `swarmctl stack deploy`"),
+    (&["service update"], &[
+        "-p", "--publish", "-l", "--label", "--container-label", "--network", "--mount", "--secret", "--config", "--constraint", "--placement-pref",
+        "--generic-resource", "--dns", "--dns-search", "--dns-option", "--group", "--sysctl", "--ulimit",
+    ], "an update says whether to add or to remove, as in `--publish-add` and `--secret-rm`"),
+    (&["service update"], &["--name", "--mode"], "a service's name and mode cannot change; remove it, and create a new one"),
+    (&["service logs"], &["--no-task-ids"], "omit this flag; lines start with the task's name, and have no ID"),
+    (&["secret create", "config create"], &["--template-driver"], "set `template_driver` in a stack file"),
+    (&["image ls"], &["--digests"], "use `--no-trunc`"),
+    (&["context create", "context update"], &["--docker"], "use `-H ssh://USER@HOST`, or `-H tcp://HOST --identity FILE`"),
+    (&["service ps", "stack ps", "node ps", "service logs"], &["--no-resolve"], "omit this flag; `--format json` of `service ps` and `node ls` shows the IDs"),
 ];
 const TERMINAL: &str = "omit this flag; a foreground command is always attached to your terminal";
 
@@ -106,8 +119,10 @@ const TERMINAL: &str = "omit this flag; a foreground command is always attached 
 #[rustfmt::skip]
 const FALLBACK_HINTS: &[(&[&str], &str)] = &[
     (&["ps"], "to list a service's tasks, use `swarmctl service ps SERVICE`"),
-    (&["service update"], UPDATE_ELSEWHERE),
 ];
+const DOCKER_WORDS: &str = include_str!("docker-cli.txt");
+const NO_COMMAND: &str = "this Docker command has no equivalent here; `--help` lists the commands";
+const NO_FLAG: &str = "this Docker flag is not supported here; `--help` lists the options";
 const STACK_FILE: &str = "the only argument is the stack's name; pass each stack file with `-c FILE`";
 
 /// Adds a tip to an error about an unknown command or flag, in place of clap's suggestion of a similar spelling. `line` is the whole
@@ -122,13 +137,16 @@ pub fn with_docker_hint(mut error: Error, line: impl Iterator<Item = String>) ->
     };
     let Some(ContextValue::String(typed)) = error.get(kind) else { return error };
     let path = command_path(line.skip(1).take_while(|word| word != typed));
-    let mut hint = hint_for_word(hints, &path, typed);
+    let mut hint = hint_for_word(hints, &path, typed).or_else(|| unsupported(&path, typed));
     if hint.is_none() && error.get(suggestion).is_none() {
         hint = fallback_hint(&path, typed);
     }
     if let Some(hint) = hint {
         error.remove(suggestion);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint.into()]));
+    } else if kind == ContextKind::InvalidArg && error.get(suggestion).is_some() {
+        // A mistyped flag is not meant as a value.
+        error.remove(ContextKind::Suggested);
     }
     error
 }
@@ -138,6 +156,17 @@ fn hint_for_word(hints: &[Hint], path: &str, word: &str) -> Option<&'static str>
     hint.map(|(_, _, text)| *text)
 }
 
+/// Each command of Docker's client that exists here too, with Docker's subcommands and flags.
+fn docker_words() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let commands = DOCKER_WORDS.lines().filter_map(|line| line.split_once(": "));
+    commands.flat_map(|(path, words)| words.split(' ').map(move |word| (path, word)))
+}
+
+fn unsupported(path: &str, word: &str) -> Option<&'static str> {
+    let hint = if word.starts_with('-') { NO_FLAG } else { NO_COMMAND };
+    docker_words().any(|known| known == (path, word)).then_some(hint)
+}
+
 fn fallback_hint(path: &str, word: &str) -> Option<&'static str> {
     if matches!(path, "stack deploy" | "stack config") && !word.starts_with('-') {
         return Some(STACK_FILE);
@@ -145,9 +174,9 @@ fn fallback_hint(path: &str, word: &str) -> Option<&'static str> {
     FALLBACK_HINTS.iter().find(|(commands, _)| commands.contains(&path)).map(|(_, text)| *text)
 }
 
-/// The subcommands among `words`, such as `service update`, with aliases resolved. A `sandbox` command has the path of its
+/// The subcommands among `words`, such as `service update`, with aliases resolved. A `sandbox` or `swarm` command has the path of its
 /// top-level alias, so both get the same tips.
-fn command_path(words: impl Iterator<Item = String>) -> String {
+pub fn command_path(words: impl Iterator<Item = String>) -> String {
     let root = Cli::command();
     let mut command = &root;
     let mut names = Vec::new();
@@ -157,7 +186,7 @@ fn command_path(words: impl Iterator<Item = String>) -> String {
             command = subcommand;
         }
     }
-    names.join(" ").trim_start_matches("sandbox ").to_owned()
+    names.join(" ").trim_start_matches("sandbox ").trim_start_matches("swarm ").to_owned()
 }
 
 #[cfg(test)]
@@ -197,14 +226,28 @@ mod tests {
             ("logs web", "service logs"),
             ("-H unix:///x.sock stack restart web", "service restart"),
             ("stack exec web sh", "service exec"),
-            ("service update --mount a web", "stack deploy"),
-            ("service update --publish-add 80:80 web", "log in to a manager"),
-            ("stack ps --no-trunc shop", "--format json"),
+            ("swarm init --external-ca a", "ca --rotate"),
+            ("stack deploy -f ok.yml shop", "-c FILE"),
             ("stack deploy ok.yml shop", "-c FILE"),
             ("stack up --rm shop", "unexpected argument"),
         ] {
             let error = error_for(line);
             assert!(error.contains(hint) && !error.contains("sandbox"), "{line}: {error}");
+        }
+    }
+
+    #[test]
+    fn every_word_of_docker_is_accepted_or_gets_a_tip_and_no_guess() {
+        assert!(docker_words().count() > 400);
+        let mut root = Cli::command();
+        for (path, word) in docker_words() {
+            let line = || ["swarmctl"].into_iter().chain(path.split_whitespace()).chain([word]);
+            let Err(error) = root.try_get_matches_from_mut(line()) else { continue };
+            if matches!(error.kind(), ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument) {
+                let error = with_docker_hint(error, line().map(String::from)).to_string();
+                let has_guess = error.contains("similar") || error.contains("as a value");
+                assert!(error.contains("tip:") && !has_guess, "{path} {word}: {error}");
+            }
         }
     }
 
@@ -219,6 +262,7 @@ mod tests {
 
     #[test]
     fn typo_keeps_claps_suggestion() {
+        assert!(!error_for("service create --nme a web").contains("as a value"));
         assert!(error_for("netwrk").contains("'network'"));
         assert!(error_for("service update --imag a web").contains("'--image'"));
     }

@@ -11,7 +11,7 @@ pub const GROUPS: [(&str, &[&str]); 4] = [
     ("Cluster", &[
         "host", "context", "node", "init", "join", "join-token", "leave", "rejoin", "update", "backup", "restore", "unlock", "unlock-key", "ca", "user",
     ]),
-    ("Diagnosis", &["info", "doctor", "events", "trace", "top", "ui"]),
+    ("Diagnosis", &["info", "doctor", "events", "trace", "top", "ui", "version"]),
     ("Other", &["sandbox", "completion"]),
 ];
 

@@ -19,7 +19,9 @@ pub mod policy;
 pub mod route;
 pub mod sandbox;
 pub mod service;
+pub mod service_flags;
 pub mod shell;
+pub mod spec_values;
 pub mod stack;
 pub mod swarm;
 pub mod task_access;
@@ -151,6 +153,8 @@ pub enum Command {
     Context(context::ContextCommand),
     /// Display information about this node and the cluster
     Info(swarm::InfoArgs),
+    /// Display the versions of swarmctl and of the daemon
+    Version(swarm::VersionArgs),
     /// Diagnose problems and suggest fixes; exits with 1 if it finds any
     Doctor(doctor::DoctorArgs),
     /// Stream real-time events from the cluster
@@ -167,6 +171,9 @@ pub enum Command {
     // `swarmctl run` is a hidden alias of `swarmctl sandbox run`, and so on.
     #[command(flatten)]
     SandboxAlias(sandbox::SandboxCommand),
+    /// Docker's spelling of `init`, `join` and the other commands about the cluster
+    #[command(subcommand, hide = true)]
+    Swarm(SwarmCommand),
     /// Generate a shell completion script
     Completion(shell::CompletionArgs),
     /// Generate man pages, for packaging
@@ -178,6 +185,42 @@ pub enum Command {
     /// Check the ports between hosts, for `host init` and `host add`
     #[command(hide = true)]
     ProbePorts(host::ProbePortsArgs),
+}
+
+/// The subcommands of `docker swarm`. Each stands for the top-level command of the same name.
+#[derive(Debug, Subcommand)]
+pub enum SwarmCommand {
+    /// Initialize a cluster with this host as its first manager
+    Init(swarm::InitArgs),
+    /// Join a cluster as a worker or manager
+    Join(swarm::JoinArgs),
+    /// Manage join tokens
+    JoinToken(swarm::JoinTokenArgs),
+    /// Leave the cluster and stop this host's tasks and sandboxes
+    Leave(swarm::LeaveArgs),
+    /// Update cluster settings
+    Update(Box<swarm::UpdateArgs>),
+    /// Unlock this manager after a restart
+    Unlock(swarm::UnlockArgs),
+    /// Display or rotate the unlock key
+    UnlockKey(swarm::UnlockKeyArgs),
+    /// Display or rotate the root CA
+    Ca(ca::CaArgs),
+}
+
+impl From<SwarmCommand> for Command {
+    fn from(command: SwarmCommand) -> Self {
+        match command {
+            SwarmCommand::Init(args) => Self::Init(args),
+            SwarmCommand::Join(args) => Self::Join(args),
+            SwarmCommand::JoinToken(args) => Self::JoinToken(args),
+            SwarmCommand::Leave(args) => Self::Leave(args),
+            SwarmCommand::Update(args) => Self::Update(*args),
+            SwarmCommand::Unlock(args) => Self::Unlock(args),
+            SwarmCommand::UnlockKey(args) => Self::UnlockKey(args),
+            SwarmCommand::Ca(args) => Self::Ca(args),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -78,11 +78,8 @@ pub struct NetworkCreateArgs {
 }
 
 #[derive(Debug, Args)]
-#[command(mut_arg("filters", |arg| filter::NETWORKS.define(arg.short('f'))))]
+#[command(mut_arg("filters", |arg| filter::NETWORKS.define(arg)))]
 pub struct NetworkLsArgs {
-    /// Do not truncate IDs
-    #[arg(long)]
-    pub no_trunc: bool,
     #[command(flatten)]
     pub output: ListOutput,
 }

@@ -124,7 +124,7 @@ pub struct NodePsArgs {
 
 #[derive(Debug, Args)]
 #[command(mut_arg("format", |format| format.long_help(FORMAT_LONG_NODES)))]
-#[command(mut_arg("filters", |arg| filter::NODES.define(arg.short('f'))))]
+#[command(mut_arg("filters", |arg| filter::NODES.define(arg)))]
 pub struct NodeLsArgs {
     #[command(flatten)]
     pub output: ListOutput,

@@ -1,4 +1,4 @@
-//! The output flags `--filter`, `--format` and `-q`, which are the same for all lists and `inspect` commands.
+//! The output flags `--filter`, `--format`, `-q` and `--no-trunc`, which are the same for all lists and `inspect` commands.
 
 use super::values::filter;
 use clap::Args;
@@ -46,13 +46,16 @@ with 'table ' to print aligned columns with a header. An unknown field is an err
 /// For lists. Each list names its filter keys with `filter::Keys::define`.
 #[derive(Debug, Args)]
 pub struct ListOutput {
-    #[arg(long = "filter", value_name = "KEY=VALUE", value_parser = filter)]
+    #[arg(short, long = "filter", value_name = "KEY=VALUE", value_parser = filter)]
     pub filters: Vec<(String, String)>,
     #[arg(long, value_name = "FORMAT", value_parser = format, help = FORMAT_HELP, long_help = FORMAT_LONG)]
     pub format: Option<Format>,
     /// Only display IDs
     #[arg(short, long, conflicts_with = "format")]
     pub quiet: bool,
+    /// Do not truncate IDs and other values
+    #[arg(long)]
+    pub no_trunc: bool,
 }
 
 /// For `inspect`: without `--format`, an indented JSON array.

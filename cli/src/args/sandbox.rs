@@ -135,9 +135,6 @@ pub struct PsArgs {
     /// Show all sandboxes, not just running ones
     #[arg(short, long)]
     pub all: bool,
-    /// Do not truncate IDs and commands
-    #[arg(long)]
-    pub no_trunc: bool,
     #[command(flatten)]
     pub output: ListOutput,
 }

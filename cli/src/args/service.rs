@@ -2,13 +2,17 @@
 
 use super::filter;
 use super::output::{ListOutput, PrettyInspectOutput};
+use super::service_flags::{Additions, Removals, Settings, with_update_name};
+use super::spec_values::{Words, words};
 use super::task_access::{PortForwardArgs, ServiceExecArgs, ServiceRunArgs, task_reference};
 use super::values::{env, label, past_time_ns, path, reference, trimmed, whole_number};
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub enum ServiceCommand {
+    /// Create a service and wait for its tasks to run
+    Create(Box<CreateArgs>),
     /// List services
     #[command(visible_alias = "list")]
     Ls(ServiceLsArgs),
@@ -28,10 +32,10 @@ pub enum ServiceCommand {
     PortForward(PortForwardArgs),
     /// Scale one or more services and wait for the replicas to run
     Scale(ScaleArgs),
-    /// Update a service and wait for the rollout (for other settings, use `stack deploy`)
-    Update(UpdateArgs),
+    /// Update a service and wait for the rollout
+    Update(Box<UpdateArgs>),
     /// Roll a service back to its last stable version and wait for the rollout
-    Rollback(ServiceArgs),
+    Rollback(RollbackArgs),
     /// Promote the canaries of one or more services and wait for the rest of the rollout
     Promote(PromoteArgs),
     /// Restart the tasks of one or more services in a rolling update
@@ -89,6 +93,9 @@ pub struct LogFlags {
     /// Do not escape control sequences on a terminal (colors are always kept)
     #[arg(long)]
     pub raw: bool,
+    /// Do not truncate the IDs of containers
+    #[arg(long)]
+    pub no_trunc: bool,
 }
 
 #[derive(Debug, Args)]
@@ -122,20 +129,84 @@ pub struct ScaleArgs {
 }
 
 #[derive(Debug, Args)]
-#[command(after_help = "Example: swarmctl service update --image nginx:1.27 shop_web")]
+#[command(
+    after_help = "Options go before the image; everything after it is the container's command. Docker's `--host NAME:IP` works like \
+                  `--add-host`.\n\nExample: swarmctl service create --name web --replicas 3 --publish 8080:80 nginx:1.27"
+)]
+pub struct CreateArgs {
+    /// Service name [default: a generated one]
+    #[arg(long, value_name = "NAME", value_parser = trimmed::<String>)]
+    pub name: Option<String>,
+    /// Service mode
+    #[arg(long, value_enum, ignore_case = true, default_value = "replicated")]
+    pub mode: ModeArg,
+    /// Set an environment variable (repeatable); NAME alone takes the value from your shell
+    #[arg(short, long, value_name = "NAME[=VALUE]", value_parser = env)]
+    pub env: Vec<(String, String)>,
+    /// Read environment variables from a file of NAME=VALUE lines (repeatable); `--env` overrides them
+    #[arg(long = "env-file", value_name = "FILE", value_parser = path())]
+    pub env_files: Vec<PathBuf>,
+    #[command(flatten)]
+    pub additions: Additions,
+    #[command(flatten)]
+    pub settings: Settings,
+    /// Send the registry credentials for the image from ~/.docker/config.json to the nodes
+    #[arg(long)]
+    pub with_registry_auth: bool,
+    /// Do not query the registry to resolve the image digest
+    #[arg(long)]
+    pub no_resolve_image: bool,
+    /// Exit immediately instead of waiting for the service to converge
+    #[arg(short, long)]
+    pub detach: bool,
+    /// Print only the service's ID, and no progress
+    #[arg(short, long)]
+    pub quiet: bool,
+    /// Container image, and a command that overrides the image's
+    // One argument, so that a flag right after the image belongs to the command, as in Docker.
+    #[arg(value_names = ["IMAGE", "COMMAND"], required = true, num_args = 1.., trailing_var_arg = true)]
+    pub image_and_command: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum ModeArg {
+    Replicated,
+    Global,
+    ReplicatedJob,
+    GlobalJob,
+}
+
+#[derive(Debug, Args)]
+#[command(mut_args = with_update_name)]
+#[command(
+    after_help = "The next `stack deploy` returns a service of a stack to what its file says.\n\nExample: swarmctl service update \
+                  --image nginx:1.27 shop_web"
+)]
 pub struct UpdateArgs {
     /// New container image
     #[arg(long, value_name = "IMAGE", value_parser = trimmed::<String>)]
     pub image: Option<String>,
-    /// Number of replicas
-    #[arg(long, value_name = "NUMBER", value_parser = whole_number::<u32>)]
-    pub replicas: Option<u32>,
+    /// New command, which overrides the image's
+    #[arg(long, value_name = "COMMAND", value_parser = words, allow_hyphen_values = true)]
+    pub args: Option<Words>,
     /// Add or update an environment variable (repeatable); NAME alone takes the value from your shell
     #[arg(short, long, visible_alias = "env-add", value_name = "NAME[=VALUE]", value_parser = env)]
     pub env: Vec<(String, String)>,
     /// Remove an environment variable (repeatable)
     #[arg(long, value_name = "NAME", value_parser = trimmed::<String>)]
     pub env_rm: Vec<String>,
+    #[command(flatten)]
+    pub additions: Additions,
+    #[command(flatten)]
+    pub removals: Removals,
+    #[command(flatten)]
+    pub settings: Settings,
+    /// Roll back to the last stable version instead, like `service rollback`
+    #[arg(long)]
+    pub rollback: bool,
+    /// Do not print the progress
+    #[arg(short, long)]
+    pub quiet: bool,
     /// Replace all tasks even if nothing has changed
     #[arg(short, long)]
     pub force: bool,
@@ -154,7 +225,10 @@ pub struct UpdateArgs {
 }
 
 #[derive(Debug, Args)]
-pub struct ServiceArgs {
+pub struct RollbackArgs {
+    /// Do not print the progress
+    #[arg(short, long)]
+    pub quiet: bool,
     /// Exit immediately instead of waiting for the service to converge
     #[arg(short, long)]
     pub detach: bool,

@@ -18,6 +18,8 @@ pub enum StackCommand {
     Ls(StackLsArgs),
     /// List the tasks in a stack
     Ps(StackPsArgs),
+    /// List the services in a stack
+    Services(StackServicesArgs),
     /// Fetch the logs of all services in a stack
     Logs(StackLogsArgs),
     /// List the releases of a stack
@@ -210,6 +212,16 @@ pub struct StackPsArgs {
     /// Also show tasks that have stopped
     #[arg(short, long)]
     pub all: bool,
+    /// Stack name
+    #[arg(value_name = "STACK", value_parser = trimmed::<String>)]
+    pub stack: String,
+}
+
+#[derive(Debug, Args)]
+#[command(mut_arg("filters", |arg| filter::SERVICES.define(arg)))]
+pub struct StackServicesArgs {
+    #[command(flatten)]
+    pub output: ListOutput,
     /// Stack name
     #[arg(value_name = "STACK", value_parser = trimmed::<String>)]
     pub stack: String,

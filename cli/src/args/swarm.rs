@@ -1,4 +1,4 @@
-//! Arguments of `init`, `join`, `join-token`, `leave`, `rejoin`, `backup`, `restore`, `unlock`, `unlock-key`, `update` and `info`.
+//! Arguments of `init`, `join`, `join-token`, `leave`, `rejoin`, `backup`, `restore`, `unlock`, `unlock-key`, `update`, `info` and `version`.
 
 use super::filter;
 use super::output::{ListOutput, OneOutput};
@@ -59,7 +59,7 @@ pub struct InitArgs {
     /// Prefix length of the subnets allocated from the pools, 16 to 30 [default: 24]
     #[arg(long, value_name = "N", value_parser = prefix_length)]
     pub default_addr_pool_mask_length: Option<u8>,
-    /// Validity period of node certificates [default: 2160h]
+    /// Validity period of node certificates [default: 90d]
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub cert_expiry: Option<u64>,
     /// Node heartbeat interval [default: 1500ms]
@@ -363,6 +363,12 @@ impl OnOff {
 pub enum SchedulingArg {
     Pause,
     Resume,
+}
+
+#[derive(Debug, Args)]
+pub struct VersionArgs {
+    #[command(flatten)]
+    pub output: OneOutput,
 }
 
 #[derive(Debug, Args)]

@@ -4,12 +4,12 @@
 //! A file that others can read is rejected.
 
 use crate::error::CliError;
+use crate::render::time::{Time, ago};
 use crate::stdio::say;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
 use swarm_identity::{DialError, DialErrorKind, GivenFile, UserIdentity, Validity, renew_at};
-use swarm_model::rfc3339;
 use swarm_model::text::decode;
 
 #[derive(Debug, Clone)]
@@ -48,8 +48,8 @@ fn expiry_warning(validity: Validity, now_ms: u64) -> Option<String> {
         return None;
     }
     Some(format!(
-        "warning: this identity expires at {}; an admin can renew it with `swarmctl user renew`",
-        rfc3339(validity.until_ms)
+        "warning: this identity expires {}; an admin can renew it with `swarmctl user renew`",
+        Time(validity.until_ms).relative_to(now_ms)
     ))
 }
 
@@ -79,7 +79,8 @@ pub fn dial_error(addr: &str, error: &DialError) -> CliError {
              (`swarmctl user rm` and `user create`)"
         ),
         DialError::OwnExpired { since_s } => format!(
-            "the identity's certificate expired {since_s} s ago according to this host's clock; ask an admin for a new one"
+            "the identity's certificate expired {} according to this host's clock; ask an admin for a new one",
+            ago(since_s.saturating_mul(1_000))
         ),
         DialError::ExpiredThere { .. } => {
             format!(
@@ -108,7 +109,7 @@ mod tests {
         let validity = Validity::starting(made_ms, 90 * DAY_MS);
         assert_eq!(expiry_warning(validity, made_ms + 71 * DAY_MS), None);
         let said = expiry_warning(validity, made_ms + 73 * DAY_MS).unwrap();
-        assert!(said.contains(&rfc3339(validity.until_ms)) && said.contains("user renew"), "{said}");
+        assert!(said.contains("expires in 17 days") && said.contains("user renew"), "{said}");
         // An expired certificate gives no warning here, because connecting fails with an error.
         assert_eq!(expiry_warning(validity, made_ms + 91 * DAY_MS), None);
     }

@@ -13,6 +13,7 @@ use tokio::net::UnixStream;
 use tonic::transport::Channel;
 
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
+const START_HELP: &str = "is the daemon running? Start it with `systemctl start swarmd`";
 
 pub async fn local(socket: &Path) -> Result<Channel, CliError> {
     let connected = tokio::time::timeout(CONNECT_DEADLINE, UnixStream::connect(socket))
@@ -37,27 +38,32 @@ pub async fn channel_over(stream: impl AsyncRead + AsyncWrite + Send + Unpin + '
 pub fn socket_error(socket: &Path, error: &io::Error) -> CliError {
     let at = socket.display();
     let cause = format!("cannot reach swarmd at {at}: {error}");
-    let no_daemon = CliError::Unavailable(cause)
-        .with_help("is the daemon running? Start it with `systemctl start swarmd`");
+    let unreachable = CliError::Unavailable(cause);
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
             CliError::NotPermitted(format!("not permitted to use swarmd at {at}"))
                 .with_help("run as root or as a member of the \"swarm\" group")
         }
         io::ErrorKind::NotFound if socket == Path::new(LOCAL_SOCKET) => {
-            no_daemon.with_help(remote_cluster_help())
+            unreachable.with_help(missing_socket_help())
         }
-        _ => no_daemon,
+        _ => unreachable.with_help(START_HELP),
     }
 }
 
-fn remote_cluster_help() -> String {
+/// A machine with a stored context is probably not a node.
+fn missing_socket_help() -> String {
+    let on_node = "if this host is a node, start the daemon with `systemctl start swarmd`";
     match Contexts::of_user().names().unwrap_or_default().as_slice() {
-        [_default, only] => format!("to use the context \"{only}\", run `swarmctl context use {only}`"),
-        [_default, _, ..] => {
-            "for a remote cluster, select one of `swarmctl context ls` with `swarmctl context use`".into()
+        [_default, only] => {
+            format!("to use the context \"{only}\", run `swarmctl context use {only}`\n{on_node}")
         }
-        _ => "for a remote cluster, pass `-H`, or see `swarmctl context --help`".into(),
+        [_default, _, ..] => {
+            format!(
+                "for a remote cluster, select one of `swarmctl context ls` with `swarmctl context use`\n{on_node}"
+            )
+        }
+        _ => format!("{START_HELP}\nfor a remote cluster, pass `-H`, or see `swarmctl context --help`"),
     }
 }
 

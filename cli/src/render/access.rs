@@ -1,5 +1,6 @@
 //! The printed form of join tokens and users, for `join-token ls` and `user ls`.
 
+use super::time::Time;
 use super::words::{self, capital};
 use super::{Row, View};
 use serde::Serialize;
@@ -20,7 +21,7 @@ pub struct TokenRow {
     uses: u32,
     created_at: String,
     /// Empty if it never expires.
-    expires_at: String,
+    expires_at: Time,
     /// The nodes that used it last.
     used_by: Vec<Use>,
     labels: BTreeMap<String, String>,
@@ -46,7 +47,7 @@ impl TokenRow {
             used: token.used,
             uses: token.uses,
             created_at: rfc3339(token.created_ms),
-            expires_at: rfc3339(token.expires_ms),
+            expires_at: Time(token.expires_ms),
             used_by: token.used_by.into_iter().map(to_use).collect(),
             labels: token.labels,
         }
@@ -67,7 +68,7 @@ impl Row for TokenRow {
             0 => format!("{}", self.used),
             uses => format!("{} of {uses}", self.used),
         };
-        let expires = if self.expires_at.is_empty() { "never" } else { &self.expires_at };
+        let expires = if self.expires_at.is_set() { self.expires_at.relative() } else { "never".to_owned() };
         let by: Vec<&str> = self.used_by.iter().map(|by| by.hostname.as_str()).collect();
         let labels: Vec<String> = self.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
         vec![
@@ -75,7 +76,7 @@ impl Row for TokenRow {
             self.role.clone(),
             capital(&self.state),
             uses,
-            expires.to_owned(),
+            expires,
             by.join(","),
             labels.join(","),
         ]
@@ -96,7 +97,7 @@ pub struct UserRow {
     /// valid, expired or old root (the root CA that issued its identity was replaced).
     state: String,
     created_at: String,
-    expires_at: String,
+    expires_at: Time,
     /// Empty unless the user is a deployer.
     stack: String,
     /// As in `exec`, `network=proxy`, `port=8080`, `volume=media` and `host=shop.example.com`.
@@ -118,7 +119,7 @@ impl UserRow {
             role: words::user_role(user.role).to_owned(),
             state: words::token_state(user.state).to_owned(),
             created_at: rfc3339(user.created_ms),
-            expires_at: rfc3339(user.expires_ms),
+            expires_at: Time(user.expires_ms),
         }
     }
 }
@@ -139,7 +140,7 @@ impl Row for UserRow {
             name,
             role,
             capital(&self.state),
-            self.expires_at.clone(),
+            self.expires_at.relative(),
             self.stack.clone(),
             self.grants.join(","),
         ]

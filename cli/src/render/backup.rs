@@ -1,9 +1,9 @@
 //! The printed form of backups, and of the plans of restores.
 
+use super::time::{Time, ago, span};
 use super::words::binary_size;
 use super::{Row, View};
 use serde::Serialize;
-use swarm_model::duration::approximate_ms;
 use swarm_model::rfc3339;
 use swarm_proto::v1::{self, BackupHealth};
 
@@ -23,7 +23,9 @@ pub struct BackupRow {
     cluster_id: String,
     other_cluster: bool,
     #[serde(skip)]
-    age: String,
+    at: Time,
+    #[serde(skip)]
+    age_ms: u64,
 }
 
 impl BackupRow {
@@ -42,7 +44,8 @@ impl BackupRow {
             pause_ms: backup.pause_ms,
             cluster_id: backup.cluster.clone(),
             other_cluster: backup.is_foreign,
-            age: age(backup.at_ms, now_ms),
+            at: Time(backup.at_ms),
+            age_ms: now_ms.saturating_sub(backup.at_ms),
         }
     }
 }
@@ -63,7 +66,7 @@ impl Row for BackupRow {
         };
         what.extend((self.slot > 1).then(|| format!(" (slot {})", self.slot)));
         what.extend(self.other_cluster.then_some(" (of another cluster)"));
-        vec![self.id.clone(), what, self.created_at.clone(), self.age.clone(), size, pause]
+        vec![self.id.clone(), what, self.at.utc(), span(self.age_ms), size, pause]
     }
 
     fn id(&self, _: bool) -> &str {
@@ -79,7 +82,7 @@ pub struct BackupState {
     /// Empty if no backup has succeeded.
     last_at: String,
     pub error: String,
-    /// As in `12 min ago`.
+    /// As in `12 minutes ago`.
     #[serde(skip)]
     pub text: String,
 }
@@ -97,8 +100,8 @@ impl BackupState {
         };
         let text = match standing.last_ms.map(|last_ms| age(last_ms, now_ms)) {
             None => status.to_owned(),
-            Some(age) if standing.health() == BackupHealth::Current => format!("{age} ago"),
-            Some(age) => format!("{status}, last {age} ago"),
+            Some(age) if standing.health() == BackupHealth::Current => age,
+            Some(age) => format!("{status}, last {age}"),
         };
         Self {
             status,
@@ -119,7 +122,7 @@ fn time(at_ms: u64) -> String {
 }
 
 fn age(at_ms: u64, now_ms: u64) -> String {
-    approximate_ms(now_ms.saturating_sub(at_ms))
+    ago(now_ms.saturating_sub(at_ms))
 }
 
 pub fn new_backup(backup: &v1::StoredBackup) -> String {
@@ -150,9 +153,9 @@ pub fn restore_plan(plan: &v1::RestorePlan, now_ms: u64) -> String {
     for restore in &plan.restores {
         let backup = restore.backup.clone().unwrap_or_default();
         let origin = format!(
-            "backup {} of {} ({} ago)",
+            "backup {} of {} ({})",
             short_id(&backup),
-            time(backup.at_ms),
+            Time(backup.at_ms).utc(),
             age(backup.at_ms, now_ms)
         );
         for (name, source) in &restore.volumes {

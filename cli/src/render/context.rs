@@ -1,6 +1,7 @@
 //! Prints contexts. The private key of an identity is never part of the output.
 
 use super::pretty::Lines;
+use super::time::Time;
 use super::{Object, Row, View};
 use serde::Serialize;
 
@@ -17,7 +18,7 @@ pub struct ContextView {
     #[serde(rename = "UserID")]
     pub user_id: String,
     /// When the identity expires.
-    pub expires_at: String,
+    pub expires_at: Time,
     /// Why the context cannot be read.
     pub error: String,
 }
@@ -39,7 +40,7 @@ impl Row for ContextView {
 
     fn cells(&self, _full_ids: bool) -> Vec<String> {
         let mark = if self.current { " *" } else { "" };
-        vec![format!("{}{mark}", self.name), self.addresses(), self.expires_at.clone(), self.error.clone()]
+        vec![format!("{}{mark}", self.name), self.addresses(), self.expires_at.relative(), self.error.clone()]
     }
 
     fn id(&self, _full_ids: bool) -> &str {
@@ -55,7 +56,7 @@ impl Object for ContextView {
     fn pretty(&self) -> String {
         let mut lines = Lines::default();
         lines.put("Name", &self.name).put("Current", self.current).put("Addresses", self.addresses());
-        lines.put("User ID", &self.user_id).put("Expires", &self.expires_at);
+        lines.put("User ID", &self.user_id).put("Expires", self.expires_at.in_full());
         lines.finish()
     }
 }

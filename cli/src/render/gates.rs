@@ -1,7 +1,8 @@
 //! The printed form of the gate that holds a service back: its `pre_start` hook, or the promotion of its canaries.
 
+use super::time::span;
 use serde::Serialize;
-use swarm_model::{duration, rfc3339, step_name};
+use swarm_model::{rfc3339, step_name};
 use swarm_proto::v1::{self, HookState, RolloutCause};
 
 #[derive(Debug, Default, Serialize)]
@@ -58,7 +59,7 @@ impl GateStatus {
         }
     }
 
-    /// For a table cell, as in `waiting for promotion (5m)`.
+    /// For a table cell, as in `waiting for promotion (5 minutes)`.
     pub fn cell(&self, now_ms: u64) -> String {
         format!("{} ({})", self.brief, self.age(now_ms))
     }
@@ -69,7 +70,7 @@ impl GateStatus {
     }
 
     fn age(&self, now_ms: u64) -> String {
-        duration::age_ms(now_ms.saturating_sub(self.since_ms))
+        span(now_ms.saturating_sub(self.since_ms))
     }
 }
 

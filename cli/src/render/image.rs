@@ -1,9 +1,10 @@
 //! The printed form of the images that the cluster stores.
 
+use super::time::ago;
 use super::words::{binary_size, some_of};
 use super::{Row, View};
 use serde::Serialize;
-use swarm_model::{ImageRef, duration, rfc3339};
+use swarm_model::{ImageRef, rfc3339};
 use swarm_proto::v1;
 
 #[derive(Debug, Default, Serialize)]
@@ -54,12 +55,13 @@ impl ImageRow {
     }
 
     /// The services that use it, or else the releases that keep it.
-    fn users(&self) -> String {
+    fn users(&self, no_trunc: bool) -> String {
+        let list = |names: &[String]| if no_trunc { names.join(", ") } else { some_of(names) };
         let name = |release: &ImageRelease| format!("{} release {}", release.stack, release.number);
         let releases: Vec<String> = self.releases.iter().map(name).collect();
         match (self.services.is_empty(), releases.is_empty()) {
-            (false, _) => some_of(&self.services),
-            (true, false) => format!("({})", some_of(&releases)),
+            (false, _) => list(&self.services),
+            (true, false) => format!("({})", list(&releases)),
             (true, true) => "-".into(),
         }
     }
@@ -72,15 +74,15 @@ impl View for ImageRow {
 }
 
 impl Row for ImageRow {
-    const HEADERS: &'static [&'static str] = &["IMAGE", "SIZE", "SERVICES", "COPIES", "AGE", "KEPT"];
+    const HEADERS: &'static [&'static str] = &["IMAGE", "SIZE", "SERVICES", "COPIES", "PUSHED", "KEPT"];
 
-    fn cells(&self, _: bool) -> Vec<String> {
+    fn cells(&self, no_trunc: bool) -> Vec<String> {
         vec![
-            short_image(&self.reference),
+            if no_trunc { self.reference.clone() } else { short_image(&self.reference) },
             binary_size(self.size),
-            self.users(),
+            self.users(no_trunc),
             format!("{}/{}", self.copies, self.managers),
-            duration::age_ms(self.age_ms),
+            ago(self.age_ms),
             if self.kept { "yes" } else { "no" }.into(),
         ]
     }
@@ -108,5 +110,5 @@ pub fn listed_image(image: &str) -> String {
 fn image_without_services_names_the_releases_that_keep_it() {
     let releases = vec![v1::ImageRelease { stack: "shop".into(), number: 3 }];
     let row = ImageRow::new(v1::ListedImage { releases, ..Default::default() }, 1, 0);
-    assert_eq!(row.users(), "(shop release 3)");
+    assert_eq!(row.users(false), "(shop release 3)");
 }

@@ -4,10 +4,11 @@ use super::backup::BackupState;
 use super::finding::{FindingObject, add_findings};
 use super::pretty::Lines;
 use super::route::HttpSettingsView;
+use super::time::{Period, Time};
 use super::words::{self, capital};
 use super::{Object, View};
 use serde::Serialize;
-use swarm_model::{Encryption, duration, rfc3339, some_of};
+use swarm_model::{Encryption, rfc3339, some_of};
 use swarm_proto::v1;
 
 #[derive(Debug, Default, Serialize)]
@@ -49,7 +50,7 @@ pub struct InfoObject {
     reconcile_error: String,
     /// Problems of this node, such as a certificate that is not renewed or a wrong clock.
     warnings: Vec<String>,
-    certificate_expires_at: String,
+    certificate_expires_at: Time,
     /// Ids of the nodes that this node's gossip suspects.
     gossip_suspects: Vec<String>,
     /// Ids of the nodes that this node's gossip has declared dead.
@@ -92,7 +93,7 @@ struct RemoteManager {
 struct ClusterView {
     #[serde(rename = "ID")]
     id: String,
-    created_at: String,
+    created_at: Time,
     nodes: u32,
     networks: u32,
     endpoints: u32,
@@ -112,17 +113,17 @@ struct ClusterView {
     subnet_size: u32,
     data_path_port: u32,
     encryption: EncryptionView,
-    cert_expiry: String,
-    dispatcher_heartbeat: String,
+    cert_expiry: Period,
+    dispatcher_heartbeat: Period,
     snapshot_interval: u64,
     max_snapshots: u32,
     /// Stopped tasks that are retained for each slot; negative for all. `None` if the manager's release does not report it.
     task_history_limit: Option<i64>,
     /// Time between two renewals of the secrets of encrypted networks and gossip; empty if the manager's release does not report it.
-    key_rotation: String,
+    key_rotation: Period,
     /// In bytes. This field and the next are `None` if the manager's release stores no images.
     image_storage: Option<u64>,
-    image_retention: Option<String>,
+    image_retention: Option<Period>,
     /// No task is started or replaced.
     scheduling_paused: bool,
     /// Empty if there is none.
@@ -132,7 +133,7 @@ struct ClusterView {
     /// The managers' files are locked.
     autolock: bool,
     /// How long an expired certificate can still be renewed; empty if the manager's release does not report it.
-    cert_grace: String,
+    cert_grace: Period,
     root_rotation_in_progress: bool,
     root_rotation: Option<RotationView>,
     /// `None` if the manager's release has no HTTP routes.
@@ -234,7 +235,7 @@ impl InfoObject {
             error: info.join_error,
             reconcile_error: info.last_error,
             warnings: info.warnings,
-            certificate_expires_at: rfc3339(info.cert_until_ms),
+            certificate_expires_at: Time(info.cert_until_ms),
             gossip_suspects: info.gossip_suspects,
             gossip_down: info.gossip_down,
             gossip_dropped: info.gossip_dropped,
@@ -266,7 +267,7 @@ fn cluster_view(response: v1::GetClusterResponse) -> ClusterView {
             settings.encryption_or_default(),
             &response.encryption_switch.unwrap_or_default(),
         ),
-        created_at: rfc3339(cluster.created_ms),
+        created_at: Time(cluster.created_ms),
         nodes: response.nodes,
         networks: response.networks,
         endpoints: response.endpoints,
@@ -281,14 +282,14 @@ fn cluster_view(response: v1::GetClusterResponse) -> ClusterView {
         default_addr_pool: settings.default_addr_pools,
         subnet_size: settings.subnet_prefix,
         data_path_port: settings.data_path_port,
-        cert_expiry: duration::exact_ms(settings.cert_expiry_ms),
-        dispatcher_heartbeat: duration::exact_ms(settings.heartbeat_ms),
+        cert_expiry: Period(Some(settings.cert_expiry_ms)),
+        dispatcher_heartbeat: Period(Some(settings.heartbeat_ms)),
         snapshot_interval: settings.snapshot_interval,
         max_snapshots: settings.max_snapshots,
         task_history_limit: settings.task_history,
-        key_rotation: settings.key_rotation_ms.map(duration::exact_ms).unwrap_or_default(),
+        key_rotation: Period(settings.key_rotation_ms),
         image_storage: settings.images.map(|images| images.storage_bytes),
-        image_retention: settings.images.map(|images| duration::exact_ms(images.retention_ms)),
+        image_retention: settings.images.map(|images| Period(Some(images.retention_ms))),
         scheduling_paused: settings.is_scheduling_paused,
         backup_repository: response
             .backups
@@ -301,7 +302,7 @@ fn cluster_view(response: v1::GetClusterResponse) -> ClusterView {
             swarm_os::now_ms(),
         ),
         autolock: settings.autolock,
-        cert_grace: settings.cert_grace_ms.map(duration::exact_ms).unwrap_or_default(),
+        cert_grace: Period(settings.cert_grace_ms),
         root_rotation_in_progress: response.rotation.is_some(),
         root_rotation: response.rotation.map(rotation_view),
         http: settings.http.map(HttpSettingsView::new),
@@ -349,13 +350,6 @@ impl Object for InfoObject {
 }
 
 impl InfoObject {
-    fn certificate(&self) -> String {
-        match self.certificate_expires_at.as_str() {
-            "" => String::new(),
-            at => format!("valid until {at}"),
-        }
-    }
-
     fn node_lines(&self, lines: &mut Lines) {
         lines.put("Swarm", &self.local_node_state).put("Error", &self.error);
         lines.put("Hostname", &self.hostname);
@@ -387,7 +381,7 @@ impl InfoObject {
                 "no engine is connected"
             },
         );
-        lines.put("Certificate", self.certificate());
+        lines.put("Certificate expiry", self.certificate_expires_at.in_full());
         lines
             .put("Suspect peers", self.gossip_suspects.join(", "))
             .put("Down peers", self.gossip_down.join(", "));
@@ -419,14 +413,14 @@ impl ClusterView {
         };
         lines.indented(1, "Raft", format!("term {}, {applied}", self.raft_term));
         lines.indented(1, "Nodes", self.nodes).indented(1, "Networks", self.networks);
-        lines.indented(1, "Endpoints", self.endpoints).indented(1, "Created at", &self.created_at);
+        lines.indented(1, "Endpoints", self.endpoints).indented(1, "Created", self.created_at.in_full());
         let pools = self.default_addr_pool.join(", ");
         lines.indented(1, "Address pools", format!("{pools} in subnets of /{}", self.subnet_size));
-        let grace = match self.cert_grace.as_str() {
+        let grace = match self.cert_grace.words().as_str() {
             "" => String::new(),
-            grace => format!(", renewable {grace} after that"),
+            grace => format!(", renewable for {grace} after that"),
         };
-        lines.indented(1, "Certificates", format!("valid {}{grace}", self.cert_expiry));
+        lines.indented(1, "Certificates", format!("valid for {}{grace}", self.cert_expiry.words()));
         if let Some(rotation) = &self.root_rotation {
             lines.indented(1, "Root rotation", &rotation.sentence);
         }
@@ -443,9 +437,9 @@ impl ClusterView {
             lines.indented(1, "Backup ping", words::on_or_off(self.backup_ping));
         }
         lines.indented(1, "Autolock", words::on_or_off(self.autolock));
-        lines.indented(1, "Heartbeat", &self.dispatcher_heartbeat);
-        if !self.key_rotation.is_empty() {
-            lines.indented(1, "Key rotation", format!("every {}", self.key_rotation));
+        lines.indented(1, "Heartbeat", self.dispatcher_heartbeat.words());
+        if self.key_rotation.0.is_some() {
+            lines.indented(1, "Key rotation", format!("every {}", self.key_rotation.words()));
         }
         let kept = match self.max_snapshots {
             0 => String::new(),
@@ -458,7 +452,7 @@ impl ClusterView {
         }
         if let (Some(storage), Some(retention)) = (self.image_storage, &self.image_retention) {
             lines.indented(1, "Image storage", words::binary_size(storage));
-            lines.indented(1, "Image retention", retention);
+            lines.indented(1, "Image retention", retention.words());
         }
         if let Some(http) = &self.http {
             http.lines(lines);

@@ -2,6 +2,7 @@
 
 use super::gates::GateStatus;
 use super::pretty::Lines;
+use super::time::Time;
 use super::{Object, View, plain, words};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -133,7 +134,7 @@ fn service_summary(service: &v1::Service, spec: &ServiceSpec, ports: &[Port]) ->
     lines.put("Limits", amounts(&resources.limits)).put("Reservations", amounts(&resources.reservations));
     lines.put("Update config", update_config(&spec.update));
     let port = |port: &Port| format!("{}->{}/{}", port.published, port.target, port.protocol.as_str());
-    lines.put("Ports", list(ports.iter().map(port)));
+    lines.put("Ports", list(ports.iter().map(port))).put("URLs", service.urls.join(", "));
     lines.put("Virtual IPs", list(service.addresses.iter().map(|vip| vip.address.clone())));
     lines.put(
         "Mounts",
@@ -147,7 +148,9 @@ fn service_summary(service: &v1::Service, spec: &ServiceSpec, ports: &[Port]) ->
     if let Some(gate) = GateStatus::of(service) {
         lines.put("Gate", gate.line(swarm_os::now_ms())).put("Last log lines", &gate.output);
     }
-    lines.put("Created", rfc3339(service.created_ms)).put("Updated", rfc3339(service.updated_ms));
+    lines
+        .put("Created", Time(service.created_ms).in_full())
+        .put("Updated", Time(service.updated_ms).in_full());
     if !container.env.is_empty() {
         lines.heading("Environment");
     }
@@ -226,7 +229,8 @@ impl SecretOrConfigObject {
         let (created_at, updated_at) = (rfc3339(file.created_ms), rfc3339(file.updated_ms));
         let mut lines = Lines::default();
         lines.put("ID", &file.id).put("Name", &file.name);
-        lines.put("Created", &created_at).put("Updated", &updated_at).labels(&spec.labels);
+        lines.put("Created", Time(file.created_ms).in_full()).put("Updated", Time(file.updated_ms).in_full());
+        lines.labels(&spec.labels);
         let summary = lines.finish() + &content.map(content_lines).unwrap_or_default();
         let version = Revision { index: file.revision };
         Self { id: file.id, version, created_at, updated_at, spec: spec.to_json(), summary }

@@ -1,9 +1,10 @@
 //! The printed form of jobs, for `job ls`.
 
+use super::time::{ago, span};
 use super::words::{capital, short};
 use super::{Row, View};
 use serde::Serialize;
-use swarm_model::{duration, rfc3339};
+use swarm_model::rfc3339;
 use swarm_proto::v1::{self, RunState};
 
 /// Times are in RFC 3339, and empty if there is none.
@@ -41,20 +42,20 @@ impl JobRow {
             RunState::Running | RunState::Unspecified => "",
         };
         let v1::JobSchedule { cron, timezone, next_ms } = service.schedule().cloned().unwrap_or_default();
-        let age = |ms: u64| duration::age_ms(now_ms.saturating_sub(ms));
+        let age = |ms: u64| now_ms.saturating_sub(ms);
         let state = match open {
-            Some(run) if service.running > 0 => format!("Running for {}", age(run.started_ms)),
-            Some(run) => format!("Pending for {}", age(run.started_ms)),
+            Some(run) if service.running > 0 => format!("Running for {}", span(age(run.started_ms))),
+            Some(run) => format!("Pending for {}", span(age(run.started_ms))),
             None => "Idle".to_owned(),
         };
         let last_run = match last_result {
             "" => String::new(),
-            result => format!("{} {} ago", capital(result), age(last.ended_ms)),
+            result => format!("{} {}", capital(result), ago(age(last.ended_ms))),
         };
         let next_run = match next_ms {
             0 => String::new(),
             _ if service.is_scheduling_paused => "scheduling is paused".to_owned(),
-            _ if next_ms > now_ms => format!("in {}", duration::age_ms(next_ms - now_ms)),
+            _ if next_ms > now_ms => format!("in {}", span(next_ms - now_ms)),
             _ if open.is_some() => "after this run".to_owned(),
             _ => "now".to_owned(),
         };

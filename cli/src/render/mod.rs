@@ -28,8 +28,10 @@ pub mod service;
 pub mod sort;
 mod table;
 mod template;
+pub mod time;
 pub mod trace;
 pub mod usage;
+pub mod version;
 pub mod volume;
 pub mod words;
 
@@ -50,7 +52,8 @@ pub trait View: Serialize {
 /// An object that is shown as a line of a list.
 pub trait Row: View {
     const HEADERS: &'static [&'static str];
-    fn cells(&self, full_ids: bool) -> Vec<String>;
+    /// With `no_trunc`, no value is shortened.
+    fn cells(&self, no_trunc: bool) -> Vec<String>;
     /// The id that `-q` prints.
     fn id(&self, full_ids: bool) -> &str;
 }
@@ -65,6 +68,7 @@ pub trait Object: View {
 /// Prints one kind of object in the chosen format. Creating it checks the template.
 pub struct Printer<V> {
     style: Style,
+    no_trunc: bool,
     kind: PhantomData<V>,
 }
 
@@ -79,7 +83,7 @@ enum Style {
 
 impl<V: View> Printer<V> {
     pub fn list(output: &ListOutput) -> Result<Self, CliError> {
-        Self::new(output.format.as_ref(), output.quiet)
+        Ok(Self { no_trunc: output.no_trunc, ..Self::new(output.format.as_ref(), output.quiet)? })
     }
 
     pub fn inspect(output: &InspectOutput, pretty: bool) -> Result<Self, CliError> {
@@ -106,7 +110,7 @@ impl<V: View> Printer<V> {
             Some(Format::Template(text)) => Style::Template(parse(text)?),
             Some(Format::TableTemplate(text)) => Style::TableTemplate(parse(text)?),
         };
-        Ok(Self { style, kind: PhantomData })
+        Ok(Self { style, no_trunc: false, kind: PhantomData })
     }
 }
 
@@ -115,12 +119,12 @@ impl<R: Row> Printer<R> {
         matches!(self.style, Style::Default | Style::Table)
     }
 
-    /// The rows, as a table by default. `full_ids` applies to the table and to `-q`.
-    pub fn rows(&self, rows: &[R], full_ids: bool) -> Result<Rendered, CliError> {
+    /// The rows, as a table by default. `--no-trunc` applies to the table and to `-q`.
+    pub fn rows(&self, rows: &[R]) -> Result<Rendered, CliError> {
         let text = match &self.style {
-            Style::Quiet => Ok(ids(rows.iter().map(|row| row.id(full_ids)))),
+            Style::Quiet => Ok(ids(rows.iter().map(|row| row.id(self.no_trunc)))),
             Style::Default | Style::Table => {
-                Ok(table::grid(R::HEADERS, rows.iter().map(|row| row.cells(full_ids))))
+                Ok(table::grid(R::HEADERS, rows.iter().map(|row| row.cells(self.no_trunc))))
             }
             Style::Json => rows.iter().map(json_line).collect(),
             Style::Template(template) => template_lines(template, rows),

@@ -1,6 +1,7 @@
 //! The printed form of networks, for `network ls` and `network inspect`.
 
 use super::pretty::Lines;
+use super::time::Time;
 use super::words::{self, short};
 use super::{Object, Row, View};
 use serde::Serialize;
@@ -66,7 +67,7 @@ impl Row for NetworkRow {
 pub struct NetworkObject {
     name: String,
     id: String,
-    created: String,
+    created: Time,
     scope: String,
     driver: String,
     #[serde(rename = "EnableIPv4")]
@@ -182,7 +183,7 @@ impl NetworkObject {
         Self {
             name: spec.name,
             id: network.id,
-            created: rfc3339(network.created_ms),
+            created: Time(network.created_ms),
             scope: "swarm".into(),
             driver: driver.to_owned(),
             // A macvlan network can have only IPv6 subnets.
@@ -288,7 +289,7 @@ impl Object for NetworkObject {
             (self.encrypted, "encrypted"),
         ];
         let flags: Vec<_> = flags.iter().filter(|(set, _)| *set).map(|(_, word)| *word).collect();
-        lines.put("ID", &self.id).put("Name", &self.name).put("Created at", &self.created);
+        lines.put("ID", &self.id).put("Name", &self.name).put("Created", self.created.in_full());
         lines.put("Driver", &self.driver).put("Scope", &self.scope).put("Flags", flags.join(", "));
         lines.put("VNI", if self.vni == 0 { String::new() } else { self.vni.to_string() });
         lines.put("Config from", self.config_from.as_ref().map_or("", |from| &from.network));

@@ -2,6 +2,7 @@
 
 use super::finding::{FindingObject, add_findings};
 use super::pretty::Lines;
+use super::time::Time;
 use super::words::{self, capital};
 use super::{Object, Row, View};
 use serde::Serialize;
@@ -116,7 +117,7 @@ struct Liveness {
 pub struct NodeObject {
     #[serde(rename = "ID")]
     id: String,
-    created_at: String,
+    created_at: Time,
     /// Grows with each change of the spec. `node update --if-revision` compares it.
     revision: u64,
     spec: Spec,
@@ -152,7 +153,7 @@ struct Description {
 struct Status {
     state: String,
     message: String,
-    since: String,
+    since: Time,
     addr: String,
     data_path_addr: String,
 }
@@ -238,7 +239,7 @@ impl NodeObject {
         let liveness = node.liveness.unwrap_or_default();
         Self {
             id: node.id,
-            created_at: rfc3339(node.joined_ms),
+            created_at: Time(node.joined_ms),
             revision: node.revision,
             spec: Spec {
                 labels: node.labels,
@@ -249,7 +250,7 @@ impl NodeObject {
             status: Status {
                 state: words::node_state(status.state).to_owned(),
                 message: status.message,
-                since: rfc3339(status.since_ms),
+                since: Time(status.since_ms),
                 addr: node.addr,
                 data_path_addr: node.data_path_addr,
             },
@@ -315,12 +316,12 @@ impl Object for NodeObject {
         lines
             .put("ID", &self.id)
             .put("Hostname", &self.description.hostname)
-            .put("Joined at", &self.created_at);
+            .put("Joined", self.created_at.in_full());
         lines.put("Role", &self.spec.role).put("Version", &self.description.version);
         lines.labels(&self.spec.labels);
         lines.heading("Status");
         lines.indented(1, "State", capital(&self.status.state)).indented(1, "Message", &self.status.message);
-        lines.indented(1, "Since", &self.status.since);
+        lines.indented(1, "Since", self.status.since.in_full());
         lines.indented(1, "Availability", capital(&self.spec.availability));
         lines.indented(1, "Address", &self.status.addr);
         lines.indented(1, "Data path address", &self.status.data_path_addr);

@@ -3,6 +3,7 @@
 use super::event::EventObject;
 use super::finding::FindingObject;
 use super::pretty::Lines;
+use super::time::Time;
 use super::usage::Usage;
 use super::{Object, View, plain, table};
 use serde::Serialize;
@@ -118,7 +119,7 @@ pub struct EndpointEntry {
     pub mac_address: String,
     pub aliases: Vec<String>,
     pub ports: Vec<String>,
-    pub created_at: String,
+    pub created_at: Time,
     pub per_second: Option<Rate>,
 }
 
@@ -316,7 +317,7 @@ impl EndpointEntry {
         lines.put("Network", &self.network).put("Addresses", self.addresses.join(", "));
         lines.put("MAC address", &self.mac_address).put("Aliases", self.aliases.join(", "));
         lines.put("Published", self.ports.join(", ")).put("Sandbox", &self.sandbox_id);
-        lines.put("Created at", &self.created_at);
+        lines.put("Created", self.created_at.in_full());
         let Some(rate) = self.per_second else {
             return lines.put("Traffic", "unknown (the node is not responding)").finish();
         };

@@ -1,8 +1,8 @@
 //! The printed form of network policies, for `policy ls`.
 
+use super::time::ago;
 use super::{Row, View};
 use serde::Serialize;
-use swarm_model::duration;
 use swarm_proto::v1;
 
 /// The table shows only the most recent ones.
@@ -74,20 +74,21 @@ impl Row for PolicyRow {
     const HEADERS: &'static [&'static str] =
         &["NAME", "MODE", "RULES (ALLOWED)", "DENIED", "RECENTLY DENIED"];
 
-    fn cells(&self, _: bool) -> Vec<String> {
+    fn cells(&self, no_trunc: bool) -> Vec<String> {
         let rule = |RuleView { rule, allowed, matches_nothing }: &RuleView| {
             if *matches_nothing { format!("{rule} (matches nothing)") } else { format!("{rule} ({allowed})") }
         };
         let caller = |caller: &CallerView| {
             let name = if caller.name.is_empty() { "a removed container" } else { &caller.name };
-            format!("{name} to {}, {} ago", caller.port, duration::age_ms(caller.seconds_ago * 1_000))
+            format!("{name} to {}, {}", caller.port, ago(caller.seconds_ago * 1_000))
         };
         let rules = if self.rules.is_empty() {
             "none".to_owned()
         } else {
             self.rules.iter().map(rule).collect::<Vec<_>>().join(", ")
         };
-        let callers: Vec<String> = self.denied_callers.iter().take(SHOWN_CALLERS).map(caller).collect();
+        let shown = if no_trunc { usize::MAX } else { SHOWN_CALLERS };
+        let callers: Vec<String> = self.denied_callers.iter().take(shown).map(caller).collect();
         vec![self.name.clone(), self.mode.to_owned(), rules, self.denied.to_string(), callers.join("; ")]
     }
 

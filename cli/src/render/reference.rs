@@ -25,7 +25,8 @@ const HEAD: &str = "\
 # Commands
 
 `swarmctl COMMAND --help` and the man pages (`man swarmctl-network-create`) contain the same information.
-`swarmctl run`, `exec`, `ps`, `rm`, `attach` and `detach` are aliases of the `sandbox` commands.
+`swarmctl run`, `exec`, `ps`, `rm`, `attach` and `detach` are aliases of the `sandbox` commands. As in Docker, `init`, `join`, `join-token`,
+`leave`, `update`, `unlock`, `unlock-key` and `ca` also work after `swarm`, as in `swarmctl swarm init`.
 
 ";
 
@@ -83,7 +84,7 @@ fn page() -> String {
         link("Output formats"),
         link("Exit codes")
     );
-    page += "\n## Global options\n\nEvery command accepts these options. `swarmctl --version` prints the version.\n\n";
+    page += "\n## Global options\n\nEvery command accepts these options. `swarmctl --version` prints the client's version.\n\n";
     page += &table("option", root.get_arguments().filter(|arg| arg.is_global_set() || is_help(arg)));
     page = page + &node_options(&root) + "\n" + NAMES;
     for (title, more, commands) in sections {
@@ -232,6 +233,7 @@ fn output_formats(root: &Command) -> String {
     // Shows templates as code, including the quotes that a shell needs.
     let text = plain(format.get_long_help()).replace("'{{", "`'{{").replace("}}'", "}}'`");
     format!("\n## Output formats\n\n`--format` accepts {}\n", text.trim_start_matches("Output format: "))
+        + "\nTables show rounded times, such as `3 minutes ago`. JSON and templates have the exact time in RFC 3339.\n"
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! The printed form of the releases in a stack's history.
 
+use super::time::ago;
 use super::{Row, View};
 use serde::Serialize;
-use swarm_model::{duration, rfc3339};
+use swarm_model::rfc3339;
 use swarm_proto::v1::{self, ReleaseState};
 
 /// The table cuts a release's first change to this many characters.
@@ -60,11 +61,14 @@ impl ReleaseRow {
         (!reason.is_empty()).then(|| format!("release {number} {verb}: {reason}"))
     }
 
-    fn summary(&self) -> String {
+    fn summary(&self, no_trunc: bool) -> String {
         if let Some(number) = self.rollback_to {
             return format!("rollback to {number}");
         }
         let Some((first, others)) = self.changes.split_first() else { return "no changes".into() };
+        if no_trunc {
+            return self.changes.join("; ");
+        }
         let mut summary: String = first.chars().take(MAX_SUMMARY_CHARS).collect();
         if summary.len() < first.len() {
             summary.push('…');
@@ -91,16 +95,15 @@ impl View for ReleaseRow {
 }
 
 impl Row for ReleaseRow {
-    const HEADERS: &'static [&'static str] = &["RELEASE", "AGE", "USER", "RESULT", "CHANGES", "MESSAGE"];
+    const HEADERS: &'static [&'static str] = &["RELEASE", "STARTED", "USER", "RESULT", "CHANGES", "MESSAGE"];
 
-    fn cells(&self, _: bool) -> Vec<String> {
-        let age = duration::age_ms(self.age_ms);
+    fn cells(&self, no_trunc: bool) -> Vec<String> {
         vec![
             self.id.clone(),
-            age,
+            ago(self.age_ms),
             self.user.clone(),
             self.result.into(),
-            self.summary(),
+            self.summary(no_trunc),
             self.message.clone(),
         ]
     }

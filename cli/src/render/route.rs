@@ -1,6 +1,7 @@
 //! The printed form of HTTP routes, their certificates, and the cluster's settings for both.
 
 use super::pretty::Lines;
+use super::time::Time;
 use super::words::capital;
 use super::{Row, View};
 use serde::Serialize;
@@ -80,9 +81,9 @@ pub struct CertificateRow {
     secret: String,
     issuer: String,
     not_before: String,
-    not_after: String,
+    not_after: Time,
     /// The time of the renewal or of the next attempt; empty if none is planned.
-    next_order: String,
+    next_order: Time,
     /// Why the last order has failed.
     errors: Vec<String>,
 }
@@ -104,8 +105,8 @@ impl CertificateRow {
             secret: listed.source,
             issuer: listed.issuer,
             not_before: rfc3339(listed.not_before_ms),
-            not_after: rfc3339(listed.not_after_ms),
-            next_order: rfc3339(listed.next_order_ms),
+            not_after: Time(listed.not_after_ms),
+            next_order: Time(listed.next_order_ms),
             errors: listed.errors,
         }
     }
@@ -125,14 +126,14 @@ impl Row for CertificateRow {
         let source =
             if self.secret.is_empty() { "ACME".to_owned() } else { format!("secret {}", self.secret) };
         // A manager reports an ordered certificate as expired even if its renewal has failed too.
-        let is_still_valid = self.state == "failed" && self.secret.is_empty() && !self.not_after.is_empty();
+        let is_still_valid = self.state == "failed" && self.secret.is_empty() && self.not_after.is_set();
         vec![
             self.host.clone(),
             capital(if is_still_valid { "valid (renewal failed)" } else { self.state }),
             source,
             self.issuer.clone(),
-            self.not_after.clone(),
-            self.next_order.clone(),
+            self.not_after.relative(),
+            self.next_order.relative(),
             self.errors.join("; "),
         ]
     }

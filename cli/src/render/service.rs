@@ -2,13 +2,14 @@
 
 use super::gates::GateStatus;
 use super::image::{listed_image, short_image};
+use super::time::{Time, ago, span};
 use super::words::short;
 use super::{Row, View};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use swarm_model::PublishMode;
-use swarm_model::{duration, rfc3339};
+use swarm_model::rfc3339;
 use swarm_proto::v1::{self, TaskState};
 use swarm_spec::{Port, ServiceSpec};
 
@@ -38,6 +39,11 @@ pub struct ServiceRow {
     labels: BTreeMap<String, String>,
     #[serde(skip)]
     is_between_runs: bool,
+    /// With its digest.
+    #[serde(skip)]
+    full_image: String,
+    #[serde(skip)]
+    urls: Vec<String>,
 }
 
 impl ServiceRow {
@@ -51,6 +57,8 @@ impl ServiceRow {
         Self {
             mode: spec.mode.name().to_owned(),
             image: listed_image(&spec.task.container.image),
+            full_image: spec.task.container.image,
+            urls: service.urls,
             labels: spec.labels,
             running: service.running,
             wanted: service.wanted,
@@ -99,17 +107,18 @@ impl View for ServiceRow {
 
 impl Row for ServiceRow {
     const HEADERS: &'static [&'static str] =
-        &["ID", "NAME", "MODE", "CONTAINERS", "IMAGE", "UPDATE", "PORTS"];
+        &["ID", "NAME", "MODE", "CONTAINERS", "IMAGE", "UPDATE", "PORTS", "URLS"];
 
-    fn cells(&self, full_ids: bool) -> Vec<String> {
+    fn cells(&self, no_trunc: bool) -> Vec<String> {
         vec![
-            self.id(full_ids).to_owned(),
+            self.id(no_trunc).to_owned(),
             self.name.clone(),
             self.mode.clone(),
             self.containers(),
-            short_image(&self.image),
+            if no_trunc { self.full_image.clone() } else { short_image(&self.image) },
             self.gate.as_ref().map_or_else(|| self.update.clone(), |gate| gate.cell(swarm_os::now_ms())),
             self.ports.join(", "),
+            self.urls.join(", "),
         ]
     }
 
@@ -158,6 +167,9 @@ pub struct TaskRow {
     node_down: bool,
     /// True if the task runs a version that is not promoted yet.
     canary: bool,
+    /// With its digest.
+    #[serde(skip)]
+    full_image: String,
     #[serde(skip)]
     last_failure_age_ms: Option<u64>,
     #[serde(skip)]
@@ -184,6 +196,7 @@ impl TaskRow {
             id: task.id,
             name,
             image: listed_image(&task.image),
+            full_image: task.image,
             created_ms: task.created_ms,
             node: hostname.to_owned(),
             state: state.to_owned(),
@@ -237,7 +250,7 @@ impl TaskRow {
 
     fn last_failed(&self) -> String {
         match self.last_failure_age_ms {
-            Some(age_ms) => format!("last failed {} ago", duration::age_ms(age_ms)),
+            Some(age_ms) => format!("last failed {}", ago(age_ms)),
             None => "last failure".to_owned(),
         }
     }
@@ -264,14 +277,14 @@ impl View for TaskRow {
 impl Row for TaskRow {
     const HEADERS: &'static [&'static str] = &["ID", "NAME", "IMAGE", "NODE", "STATE", "FOR", "MESSAGE"];
 
-    fn cells(&self, full_ids: bool) -> Vec<String> {
+    fn cells(&self, no_trunc: bool) -> Vec<String> {
         vec![
-            self.id(full_ids).to_owned(),
+            self.id(no_trunc).to_owned(),
             self.name.clone(),
-            short_image(&self.image),
+            if no_trunc { self.full_image.clone() } else { short_image(&self.image) },
             self.node.clone(),
             self.state_cell(),
-            duration::age_ms(self.age_ms),
+            span(self.age_ms),
             self.problem(),
         ]
     }
@@ -313,8 +326,8 @@ pub struct SecretOrConfigRow {
     #[serde(rename = "ID")]
     id: String,
     pub name: String,
-    created_at: String,
-    updated_at: String,
+    created_at: Time,
+    updated_at: Time,
     labels: BTreeMap<String, String>,
 }
 
@@ -322,8 +335,8 @@ impl SecretOrConfigRow {
     pub fn new(file: v1::ServiceFile) -> Self {
         Self {
             labels: labels(&file.document),
-            created_at: rfc3339(file.created_ms),
-            updated_at: rfc3339(file.updated_ms),
+            created_at: Time(file.created_ms),
+            updated_at: Time(file.updated_ms),
             id: file.id,
             name: file.name,
         }
@@ -339,12 +352,12 @@ impl View for SecretOrConfigRow {
 impl Row for SecretOrConfigRow {
     const HEADERS: &'static [&'static str] = &["ID", "NAME", "CREATED", "CHANGED"];
 
-    fn cells(&self, full_ids: bool) -> Vec<String> {
+    fn cells(&self, no_trunc: bool) -> Vec<String> {
         vec![
-            self.id(full_ids).to_owned(),
+            self.id(no_trunc).to_owned(),
             self.name.clone(),
-            self.created_at.clone(),
-            self.updated_at.clone(),
+            self.created_at.relative(),
+            self.updated_at.relative(),
         ]
     }
 
@@ -370,13 +383,27 @@ mod tests {
     }
 
     #[test]
+    fn urls_and_digest_are_only_in_the_table() {
+        let document = r#"{"TaskTemplate": {"ContainerSpec": {"Image": "web:1@sha256:ab"}}}"#.to_owned();
+        let row = ServiceRow::new(v1::Service {
+            document,
+            urls: vec!["https://shop.test".into()],
+            ..Default::default()
+        });
+        assert!(row.cells(false).contains(&"https://shop.test".to_owned()));
+        assert_eq!([false, true].map(|no_trunc| row.cells(no_trunc).remove(4)), ["web:1", "web:1@sha256:ab"]);
+        let json = serde_json::to_string(&row).unwrap();
+        assert!(!json.contains("shop.test") && !json.contains("sha256"), "{json}");
+    }
+
+    #[test]
     fn restarted_task_shows_why_it_last_failed() {
         let problem = |task| TaskRow::new(task, "h1", 61_000).problem();
         assert_eq!(problem(killed_before("", 1)), "restarted after a failure: OOM");
         assert_eq!(problem(killed_before("task: OOM", 1)), "task: OOM");
         assert_eq!(problem(killed_before("stopping", 1)), "stopping; last failure: OOM");
         let stable = v1::Task { last_failure_ms: 56_000, ..killed_before("", 0) };
-        assert_eq!(problem(stable), "last failed 5s ago: OOM");
+        assert_eq!(problem(stable), "last failed 5 seconds ago: OOM");
     }
 
     #[test]

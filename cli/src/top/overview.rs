@@ -7,9 +7,9 @@ use crate::render::image::short_image;
 use crate::render::overview::{EndpointEntry, NetworkEntry, NodeEntry, OverviewObject, Rate, ServiceEntry};
 use crate::render::service::ServiceRow;
 use crate::render::sort::natural;
+use crate::render::time::Time;
 use crate::render::words;
 use std::collections::{BTreeSet, HashMap};
-use swarm_model::rfc3339;
 use swarm_proto::v1;
 
 /// All lists are sorted by name.
@@ -101,7 +101,7 @@ fn endpoint_entry(endpoint: &v1::Endpoint, model: &Model, rates: &Rates) -> Endp
         mac_address: endpoint.mac.clone(),
         aliases: endpoint.aliases.clone(),
         ports: endpoint.ports.iter().map(words::port).collect(),
-        created_at: rfc3339(endpoint.created_ms),
+        created_at: Time(endpoint.created_ms),
         per_second: rates.of(&endpoint.node, &endpoint.id),
     }
 }

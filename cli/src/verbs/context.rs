@@ -9,10 +9,10 @@ use crate::client::{Client, Identity, Target, call, warn_without_failover};
 use crate::error::CliError;
 use crate::render::Printer;
 use crate::render::context::ContextView;
+use crate::render::time::Time;
 use crate::stdio::{ErrorReport, print, say};
 use crate::verbs::filter;
 use swarm_hosts::SshDestination;
-use swarm_model::rfc3339;
 use swarm_proto::v1;
 
 pub async fn dispatch(selection: Selection, command: ContextCommand) -> Result<(), CliError> {
@@ -21,6 +21,7 @@ pub async fn dispatch(selection: Selection, command: ContextCommand) -> Result<(
         ContextCommand::Create(args) => create(&contexts, selection, &args).await,
         ContextCommand::Update(args) => update(&contexts, selection, &args.name).await,
         ContextCommand::Use(args) => select(&contexts, &selection, &args.name),
+        ContextCommand::Show => show(&contexts, &selection),
         ContextCommand::Ls(args) => list(&contexts, &selection, &args),
         ContextCommand::Inspect(args) => inspect(&contexts, &selection, args),
         ContextCommand::Rm(args) => remove_all(&contexts, &args),
@@ -139,6 +140,15 @@ fn select(contexts: &Contexts, selection: &Selection, name: &ContextName) -> Res
     Ok(())
 }
 
+fn show(contexts: &Contexts, selection: &Selection) -> Result<(), CliError> {
+    let name = current(contexts, selection)?.ok_or_else(none_in_use)?;
+    print(&format!("{name}\n"))
+}
+
+fn none_in_use() -> CliError {
+    CliError::Usage("no context is in use, because `-H` or SWARM_HOST is set".into())
+}
+
 fn list(contexts: &Contexts, selection: &Selection, args: &ContextLsArgs) -> Result<(), CliError> {
     let printer = Printer::<ContextView>::list(&args.output)?;
     let current = current(contexts, selection)?;
@@ -151,7 +161,7 @@ fn list(contexts: &Contexts, selection: &Selection, args: &ContextLsArgs) -> Res
             Err(error) => ContextView { error: error.to_string(), ..bare_view(&name, current.as_ref()) },
         });
     }
-    print(&printer.rows(&rows, true)?)
+    print(&printer.rows(&rows)?)
 }
 
 fn inspect(contexts: &Contexts, selection: &Selection, args: ContextInspectArgs) -> Result<(), CliError> {
@@ -159,8 +169,7 @@ fn inspect(contexts: &Contexts, selection: &Selection, args: ContextInspectArgs)
     let current = current(contexts, selection)?;
     let names = if args.names.is_empty() { Vec::from_iter(current.clone()) } else { args.names };
     if names.is_empty() {
-        return Err(CliError::Usage("no context is in use, because `-H` or SWARM_HOST is set".into())
-            .with_help("name a context"));
+        return Err(none_in_use().with_help("name a context"));
     }
     let (mut found, mut errors) = (Vec::new(), ErrorReport::default());
     for name in &names {
@@ -234,7 +243,7 @@ fn view(
             Host::Ssh(given) => contexts.ssh_hosts(name, given).iter().map(SshDestination::url).collect(),
         },
         user_id: user.map(|user| user.user.to_string()).unwrap_or_default(),
-        expires_at: user.map(|user| rfc3339(user.expires_ms)).unwrap_or_default(),
+        expires_at: user.map(|user| Time(user.expires_ms)).unwrap_or_default(),
         ..bare_view(name, current)
     }
 }

@@ -28,6 +28,7 @@ mod stack;
 mod swarm;
 mod trace;
 mod user;
+mod version;
 mod volume;
 
 use crate::args::Command;
@@ -57,10 +58,12 @@ fn can_serve(target: &Target, command: &Command) -> bool {
 }
 
 fn target_for(selection: &Selection, command: &Command) -> Result<Target, CliError> {
-    use Command::{Completion, Context, DialStdio, Host, Man, ProbePorts};
+    use Command::{Completion, Context, DialStdio, Host, Man, ProbePorts, Swarm, Version};
     let target = match command {
         // These must work when the selected context is missing or damaged.
         Context(_) | Host(_) | Completion(_) | Man(_) | DialStdio | ProbePorts(_) => Target::local(),
+        // These resolve the selection themselves.
+        Swarm(_) | Version(_) => Target::local(),
         _ => Target::resolve(selection.clone())?,
     };
     // Checked first, so that no file is read for a command that cannot work.
@@ -100,6 +103,8 @@ pub async fn dispatch(selection: Selection, command: Command) -> Result<(), CliE
         Command::DialStdio => host::dial_stdio::run(&selection).await,
         Command::ProbePorts(args) => host::probe_ports::run(&args).await,
         Command::Info(args) => swarm::info::run(target, args).await,
+        Command::Version(args) => version::run(selection, &args).await,
+        Command::Swarm(command) => Box::pin(dispatch(selection, command.into())).await,
         Command::Node(command) => node::dispatch(target, command).await,
         Command::Network(command) => network::dispatch(target, command).await,
         Command::Policy(command) => policy::dispatch(target, command).await,

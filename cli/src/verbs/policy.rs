@@ -25,8 +25,7 @@ async fn list(target: &Target, args: PolicyLsArgs) -> Result<(), CliError> {
     let policies =
         response.policies.into_iter().filter(|policy| filter::policy(policy, &args.output.filters));
     let rows: Vec<PolicyRow> = policies.map(PolicyRow::new).collect();
-    let full_ids = false;
-    print(&printer.rows(&rows, full_ids)?)
+    print(&printer.rows(&rows)?)
 }
 
 async fn test(

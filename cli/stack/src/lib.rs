@@ -64,13 +64,14 @@ pub use dotenv::{EnvProblem, EnvVariables, read_env};
 pub use export::{Exported, Running, export};
 pub use gate_labels::{replace_step_images, step_images};
 pub use inputs::{EnvFileFormat, Inputs, Options, Source, decode};
-pub use load::{read_stack, read_stack_with};
+pub use load::{read_docker_env, read_stack, read_stack_with};
+pub use ports::parse_short_ports;
 pub use problem::{At, Problem};
 pub use stack::{
     Condition, ContentData, Contents, Dependency, IMAGE, Stack, StackNetwork, StackSecretOrConfig,
     StackService,
 };
-pub use values::bytes as parse_bytes;
+pub use values::{bytes as parse_bytes, cpus as parse_cpus, words as parse_command};
 pub use yaml::MAX_FILE_BYTES;
 
 #[cfg(test)]

@@ -135,6 +135,11 @@ fn long(fields: &Fields<'_>) -> Option<Entry> {
     Some(Entry { targets: target?..=target?, published, protocol, mode, host_ip })
 }
 
+/// The ports of one item in the short syntax, which `--publish` has too.
+pub fn parse_short_ports(text: &str) -> Option<Vec<Port>> {
+    Some(short(text)?.ports().collect())
+}
+
 /// `[[ADDRESS:]HOST:]CONTAINER[/PROTOCOL]`, also with ranges.
 fn short(text: &str) -> Option<Entry> {
     let (numbers, suffix) = text.trim().rsplit_once('/').unwrap_or((text.trim(), ""));
@@ -171,11 +176,7 @@ fn range(text: &str) -> Option<RangeInclusive<u16>> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-
-    fn short(text: &str) -> Option<Vec<Port>> {
-        Some(super::short(text)?.ports().collect())
-    }
+    use super::{PortProtocol, PublishMode, parse_short_ports as short};
 
     #[test]
     fn short_forms_name_ports_of_the_host_and_the_container() {

@@ -554,7 +554,7 @@ answers! {
     get_unlock_key(GetUnlockKeyRequest) -> UnlockKeyResponse =
         |daemon, _| control_answer(daemon, v1::UnlockKeyResponse { key: data::UNLOCK_KEY.into() });
     create_service(CreateServiceRequest) -> CreateServiceResponse =
-        |daemon, _| control_answer(daemon, v1::CreateServiceResponse::default());
+        |daemon, _| control_answer(daemon, v1::CreateServiceResponse { id: "5service00000000000000000".into(), warnings: Vec::new() });
     update_service(UpdateServiceRequest) -> UpdateServiceResponse =
         |daemon, _| control_answer(daemon, v1::UpdateServiceResponse::default());
     run_job(JobRequest) -> RunJobResponse =

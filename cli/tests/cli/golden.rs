@@ -11,12 +11,43 @@ async fn transcript(daemon: &Daemon, lines: &[&str]) -> String {
     for line in lines {
         let Outcome { code, out, err } = daemon.run(line).await;
         text += &format!("$ swarmctl {line}\n");
-        text.extend(out.split_inclusive('\n').map(without_new_keys));
+        text.extend(without_days(&out).split_inclusive('\n').map(without_new_keys));
         text.extend(err.lines().map(|line| format!("! {line}\n")));
         if code != 0 {
             text += &format!("[exit {code}]\n");
         }
         text.push('\n');
+    }
+    text
+}
+
+/// The mock's dates are fixed, so their distance from today grows, and with it the width of their columns.
+fn without_days(out: &str) -> String {
+    let words: Vec<&str> = out.split_inclusive([' ', '\n']).collect();
+    let is_days = |number: &str, unit: &str| {
+        number.trim().parse::<u32>().is_ok() && ["days", "years"].contains(&unit.trim())
+    };
+    let mut text = String::new();
+    let mut rest = words.as_slice();
+    while let Some((first, after)) = rest.split_first() {
+        rest = match rest {
+            [number, unit, last, after @ ..] if is_days(number, unit) && last.trim() == "ago" => {
+                text += &last.replace("ago", "(relative time)");
+                after
+            }
+            ["in ", number, unit, after @ ..] if is_days(number, unit) => {
+                text += &unit.replace(unit.trim(), "(relative time)");
+                after
+            }
+            _ => {
+                text += first;
+                after
+            }
+        };
+    }
+    let is_table = out.starts_with("ID  ");
+    while is_table && text != out && text.contains("    ") {
+        text = text.replace("    ", "   ");
     }
     text
 }
@@ -61,6 +92,7 @@ async fn swarm() {
             "join-token worker",
             "join-token --rotate manager",
             "join-token -q worker",
+            "swarm join-token -q worker",
             "init --autolock",
             "update",
             "update --autolock=maybe",
@@ -268,6 +300,11 @@ async fn service() {
     let lines = [
         "service ls",
         "service ls -q",
+        "service ls --no-trunc -f mode=replicated-job",
+        "service ps --no-trunc shop_db",
+        "service create -d --name db -p 5432:5432 --network my_net postgres:17",
+        "service create --secret nope postgres:17",
+        "service create --isolation process postgres:17",
         "service ls --format json",
         "service ls --filter stack=shop --filter name=shop_w",
         "service ls --filter mode=daemon",
@@ -291,6 +328,8 @@ async fn service() {
         "service update -d --image private.example/web:1 shop_web",
         "service update -d --image private.example/web:1 --no-resolve-image shop_web",
         "service update --env-rm A=1 shop_web",
+        "service update -d --publish-add 8080:80 --label-rm nope shop_web",
+        "service update --rollback --replicas 2 shop_web",
         "service rollback -d shop_web",
         "service rm shop_web nope",
     ];
@@ -311,6 +350,9 @@ async fn stack() {
             "services:\n  api: {image: private.example/api, secrets: [key]}\nsecrets: {key: {file: ./key}}\n",
         ),
         ("port.yml", "services:\n  api:\n    image: api\n    ports: ['2377:80']\n"),
+        ("public.yml", "services:\n  db:\n    image: postgres:17\n    ports: ['5432:5432']\n"),
+        ("Dockerfile", "FROM scratch\n"),
+        ("external.yml", "services:\n  api: {build: ., secrets: [key]}\nsecrets: {key: {external: true}}\n"),
         ("typo.yml", "services:\n  api:\n    image: api\n    replicas: 2\n"),
         ("mode.yml", "services:\n  db:\n    deploy: {mode: global}\nnetworks: {n: {name: gone}}\n"),
     ] {
@@ -318,6 +360,10 @@ async fn stack() {
     }
     let lines = [
         "stack ls",
+        "stack services shop",
+        "stack services nope",
+        "stack deploy --dry-run -c public.yml shop",
+        "stack deploy -c external.yml shop",
         "stack ps shop",
         "stack ps nope",
         "stack config -c port.yml shop",
@@ -334,6 +380,19 @@ async fn stack() {
         "stack rm blog nope",
     ];
     compare("stack", &transcript(&daemon, &lines).await);
+}
+
+#[tokio::test]
+async fn version_of_the_client_is_printed_even_without_a_daemon() {
+    let daemon = Daemon::manager();
+    daemon.set_info(|info| info.version = "0.1.2".into());
+    let both = daemon.run("version -f '{{.Client.Version}} {{.Server.Version}}'").await;
+    assert_eq!((both.code, both.out), (0, format!("{} 0.1.2\n", env!("CARGO_PKG_VERSION"))));
+    let alone = daemon.run("-H unix:///nonexistent.sock version").await;
+    assert!(
+        alone.code == 4 && alone.out.starts_with("Client:") && !alone.out.contains("Server"),
+        "{alone:?}"
+    );
 }
 
 #[tokio::test]
@@ -373,6 +432,7 @@ async fn help() {
         "sandbox rm",
         "sandbox exec",
         "service",
+        "service create",
         "service update",
         "stack",
         "stack deploy",

@@ -10,7 +10,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{
     FailureCause, HookState, MissingData, ReleaseStep, RolloutCause, ServicePhase, ServiceUpdate,
-    StepFailure, StepKind, TaskState, TaskStatus, Undo, UpdatePhase, rfc3339, step_name,
+    StepFailure, StepKind, TaskState, TaskStatus, Undo, UpdatePhase, step_name,
 };
 
 /// A service that is not stable yet has failed once one of its tasks has failed this many times.
@@ -211,7 +211,7 @@ pub fn counts(service: &ServiceFacts) -> String {
     let ServiceFacts { wanted, completed, .. } = service;
     let running = service.running();
     match service.update.as_ref().map(|update| update.phase) {
-        _ if service.next_run_ms > 0 => format!("scheduled, next run at {}", rfc3339(service.next_run_ms)),
+        _ if service.next_run_ms > 0 => "scheduled".into(),
         _ if service.is_scheduled => "runs on request".into(),
         _ if service.is_job => format!("{completed} of {wanted} completed"),
         Some(UpdatePhase::RollingBack) => format!("{running} of {wanted} rolled back"),

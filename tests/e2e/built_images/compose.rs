@@ -130,6 +130,8 @@ mod slow {
                 ensure!(deployed.code == 0 && deployed.to_string().contains(reason), "{deployed}");
                 wait_for_page(host, "shop_web", page)?;
             }
+            let images = project.ctl("image ls")?.ok()?;
+            ensure!(images.contains("shop_web") && !images.contains("-hook-"), "{images}");
             let before = wait_for_page(host, "shop_web", "two")?;
             project.ctl("stack deploy --no-build shop")?.ok()?;
             ensure!(wait_for_page(host, "shop_web", "two")? == before, "--no-build replaced the task");

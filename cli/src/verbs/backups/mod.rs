@@ -31,6 +31,7 @@ pub async fn list(target: &Target, args: VolumeBackupsArgs) -> Result<(), CliErr
         filters: Vec::new(),
         format: args.format,
         quiet: args.quiet,
+        no_trunc: false,
     })?;
     let name = args.name.unwrap_or_default();
     let mut stream = open(target, Action::List(v1::ListBackups { name: name.clone() })).await?;
@@ -40,7 +41,7 @@ pub async fn list(target: &Target, args: VolumeBackupsArgs) -> Result<(), CliErr
             BackupRow::all(&backup, now_ms()).into_iter().filter(|row| name.is_empty() || row.volume == name);
         rows.extend(named.take(if args.quiet { 1 } else { usize::MAX }));
     }
-    print(&printer.rows(&rows, true)?)
+    print(&printer.rows(&rows)?)
 }
 
 async fn open(target: &Target, action: Action) -> Result<Stream, CliError> {

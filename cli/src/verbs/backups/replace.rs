@@ -8,6 +8,7 @@ use crate::error::CliError;
 use crate::render::backup::restore_plan;
 use crate::stdio::{print, print_warnings, say};
 use crate::verbs::confirm;
+use crate::verbs::node::sites::Sites;
 use crate::verbs::poller::Poller;
 use std::time::Duration;
 use swarm_os::now_ms;
@@ -50,7 +51,9 @@ pub async fn run(target: &Target, args: NodeReplaceArgs) -> Result<(), CliError>
             .with_help("repeat the command to see the new plan"));
         }
     }
+    let sites = Sites::of_node(&Client::connect(target).await?, &request.old).await;
     let plan = ask(target, Action::Replace(v1::ReplaceNode { dry_run: false, ..request })).await?;
+    sites.iter().for_each(Sites::note_removal);
     if !follow(target, &plan).await? {
         note_paused();
     }

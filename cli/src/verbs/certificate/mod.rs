@@ -24,5 +24,5 @@ async fn ls(target: &Target, args: CertificateLsArgs) -> Result<(), CliError> {
     let certificates = call_allowing_stale(client.control().list_certificates(request)).await?.certificates;
     let rows = certificates.into_iter().map(CertificateRow::new);
     let rows: Vec<_> = rows.filter(|row| filter::certificate(row, &args.output.filters)).collect();
-    print(&printer.rows(&rows, true)?)
+    print(&printer.rows(&rows)?)
 }

@@ -3,12 +3,12 @@
 use crate::args::route::RenewArgs;
 use crate::client::{Client, Target, call, request_id};
 use crate::error::{CliError, list_help};
+use crate::render::time::Time;
 use crate::stdio::{print, say};
 use crate::verbs::poller::Poller;
 use crate::verbs::service::poll::through_outage;
 use crate::verbs::service::wait::POLL_INTERVAL;
 use std::time::Duration;
-use swarm_model::rfc3339;
 use swarm_proto::v1::{self, ListedCertificate};
 
 const ORDER_TIMEOUT: Duration = Duration::from_secs(180);
@@ -26,7 +26,7 @@ pub async fn run(target: &Target, args: RenewArgs) -> Result<(), CliError> {
     }
     print(&format!("{host}   ordering a certificate\n"))?;
     let renewed = wait(&client, host, &before).await?;
-    print(&format!("{host}   renewed, valid until {}\n", rfc3339(renewed.not_after_ms)))
+    print(&format!("{host}   renewed, valid until {}\n", Time(renewed.not_after_ms).utc()))
 }
 
 /// The list does not identify orders, so a result is a difference from `before`.

@@ -69,7 +69,7 @@ async fn ls(target: &Target, args: ImageLsArgs) -> Result<(), CliError> {
     let now_ms = swarm_os::now_ms();
     let rows = images.into_iter().map(|image| ImageRow::new(image, managers, now_ms));
     let rows: Vec<_> = rows.filter(|row| filter::image(row, &args.output.filters)).collect();
-    print(&printer.rows(&rows, true)?)?;
+    print(&printer.rows(&rows)?)?;
     if silent_managers > 0 {
         say(&format!(
             "warning: {silent_managers} of {managers} managers did not respond, so their copies are not counted"

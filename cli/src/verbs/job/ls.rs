@@ -5,11 +5,12 @@ use crate::client::{Client, Target};
 use crate::error::CliError;
 use crate::render::{Printer, job::JobRow, sort::natural};
 use crate::stdio::print;
-use crate::verbs::service::{ls::matching, spec_of};
+use crate::verbs::service::{ls::filtered, spec_of};
 
 pub async fn run(target: &Target, args: ServiceLsArgs) -> Result<(), CliError> {
     let printer = Printer::<JobRow>::list(&args.output)?;
-    let services = matching(&Client::connect_for_display(target).await?, &args.output.filters).await?;
+    let client = Client::connect_for_display(target).await?;
+    let services = filtered(client.services("").await?, &args.output.filters);
     let now_ms = swarm_os::now_ms();
     let mut rows = Vec::new();
     for service in &services {
@@ -21,5 +22,5 @@ pub async fn run(target: &Target, args: ServiceLsArgs) -> Result<(), CliError> {
         }
     }
     rows.sort_by(|a, b| natural(&a.name, &b.name));
-    print(&printer.rows(&rows, false)?)
+    print(&printer.rows(&rows)?)
 }

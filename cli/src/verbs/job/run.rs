@@ -3,10 +3,10 @@
 use crate::args::job::JobArgs;
 use crate::client::{Client, Target, call, request_id};
 use crate::error::{CliError, with_details};
+use crate::render::time::span;
 use crate::verbs::service::poll::{Progress, poll};
 use crate::verbs::service::scale::find;
 use crate::verbs::service::stopping::is_active;
-use swarm_model::duration;
 use swarm_proto::v1::{self, RunState, TaskState};
 use swarm_release::MAX_FAILURES;
 
@@ -30,7 +30,7 @@ fn progress(id: u64, service: &v1::Service, tasks: &[v1::Task]) -> Result<Progre
     };
     match run.state() {
         RunState::Succeeded => {
-            let took = duration::age_ms(run.ended_ms.saturating_sub(run.started_ms));
+            let took = span(run.ended_ms.saturating_sub(run.started_ms));
             return Ok(Progress::Done(format!("succeeded after {took}")));
         }
         RunState::Stopped => return Err(error("was stopped")),

@@ -14,7 +14,7 @@ pub async fn run(target: &Target, args: NetworkLsArgs) -> Result<(), CliError> {
     let rows = networks(&client).await?.into_iter().map(NetworkRow::new);
     let mut rows: Vec<_> = rows.filter(|row| filter::network(row, &args.output.filters)).collect();
     rows.sort_by(|a, b| natural(&a.name, &b.name).then_with(|| a.id.cmp(&b.id)));
-    print(&printer.rows(&rows, args.no_trunc)?)
+    print(&printer.rows(&rows)?)
 }
 
 /// The networks of the cluster. The local daemon also lists this host's own networks; a manager that is asked over the network does not.

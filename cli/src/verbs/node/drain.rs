@@ -3,12 +3,12 @@
 use crate::client::{Client, call};
 use crate::error::{CliError, list_help};
 use crate::render::service::slot_name;
+use crate::render::time::Period;
 use crate::render::words::some_of;
 use crate::stdio::{print, say};
 use crate::verbs::poller::Poller;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use swarm_model::duration;
 use swarm_proto::v1::{self, DrainPhase};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -79,7 +79,7 @@ impl Drain {
                 Some(WaitEnd::Drained) => return print(&format!("{host} is drained\n")),
                 Some(WaitEnd::Stuck) => return Err(self.failure().with_help("the node stays drained; fix the causes above, or undo the drain with `--availability active`")),
                 Some(WaitEnd::TimedOut) => {
-                    let waited = duration::exact(Duration::from_secs(poller.waited().as_secs()));
+                    let waited = Period(Some(poller.waited().as_secs() * 1_000)).words();
                     let error = CliError::Failed(format!("timed out after {waited}: {}", self.failure()));
                     return Err(error.with_help("the drain continues; repeat the command to wait again"));
                 }

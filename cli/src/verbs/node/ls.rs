@@ -24,8 +24,7 @@ pub async fn run(target: &Target, args: NodeLsArgs) -> Result<(), CliError> {
     let rows = nodes.nodes.into_iter().map(|node| NodeRow::new(node, &own_id));
     let mut rows: Vec<_> = rows.filter(|row| filter::node(row, &args.output.filters)).collect();
     rows.sort_by(|a, b| natural(&a.hostname, &b.hostname).then_with(|| a.id.cmp(&b.id)));
-    let full_ids = true;
-    print(&printer.rows(&rows, full_ids)?)?;
+    print(&printer.rows(&rows)?)?;
     // Problems go on standard error, because a new column would break scripts that parse the table.
     let with_problems: Vec<&str> =
         rows.iter().filter(|row| row.problems > 0).map(|row| row.hostname.as_str()).collect();

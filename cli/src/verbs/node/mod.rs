@@ -7,6 +7,7 @@ mod ls;
 mod ps;
 mod rm;
 mod role;
+pub mod sites;
 mod update;
 
 use crate::args::node::NodeCommand;

@@ -36,7 +36,7 @@ pub async fn run(target: &Target, mut args: NodePsArgs) -> Result<(), CliError> 
     rows.retain(|row| filter::endpoint(row, &args.output.filters));
     rows.sort_by(|a, b| natural(&a.node, &b.node).then_with(|| natural(&a.name, &b.name)));
     rows.dedup_by(|a, b| a.id == b.id);
-    print(&printer.rows(&rows, false)?)?;
+    print(&printer.rows(&rows)?)?;
     errors.finish()
 }
 

@@ -1,5 +1,6 @@
 //! `node rm`: removes nodes from the cluster.
 
+use super::sites::Sites;
 use crate::args::node::NodeRmArgs;
 use crate::client::{Client, Target, call, request_id};
 use crate::error::{CliError, list_help};
@@ -24,6 +25,9 @@ pub async fn run(target: &Target, args: NodeRmArgs) -> Result<(), CliError> {
 async fn remove(client: &Client, reference: &str, force: bool) -> Result<v1::RemoveNodeResponse, CliError> {
     let reference = super::resolve(client, reference).await?;
     super::held_data::warn(client, &reference).await;
+    let sites = Sites::of_node(client, &reference).await;
     let request = v1::RemoveNodeRequest { reference, force, request_id: request_id()? };
-    call(client.control().remove_node(request)).await
+    let removed = call(client.control().remove_node(request)).await?;
+    sites.iter().for_each(Sites::note_removal);
+    Ok(removed)
 }

@@ -2,6 +2,7 @@
 
 use super::drain::Drain;
 use super::resolve;
+use super::sites::Sites;
 use crate::args::node::NodeUpdateArgs;
 use crate::args::swarm::AvailabilityArg;
 use crate::client::{Client, Target, call, request_id};
@@ -27,6 +28,9 @@ pub async fn run(target: &Target, args: NodeUpdateArgs) -> Result<(), CliError> 
         Err(_) => return update(&client, reference, args).await,
     };
     drain.warn_about_volumes();
+    if let Some(sites) = Sites::of_node(&client, &reference).await {
+        sites.note_drain();
+    }
     if args.dry_run {
         return drain.print_tasks();
     }

@@ -26,5 +26,5 @@ async fn ls(target: &Target, args: RouteLsArgs) -> Result<(), CliError> {
     let routes = call_allowing_stale(client.control().list_routes(request)).await?.routes;
     let rows = routes.into_iter().map(RouteRow::new);
     let rows: Vec<_> = rows.filter(|row| filter::route(row, &args.output.filters)).collect();
-    print(&printer.rows(&rows, true)?)
+    print(&printer.rows(&rows)?)
 }

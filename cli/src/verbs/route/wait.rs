@@ -15,13 +15,21 @@ use swarm_stack::plan::{Action, Plan};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// `services` are the names or IDs of services that may have routes.
-pub async fn until_routes_work(client: &Client, services: Vec<String>) -> Result<(), CliError> {
-    wait(client, services, &[], Progress::default()).await
+pub async fn until_routes_work(
+    client: &Client,
+    services: Vec<String>,
+    is_quiet: bool,
+) -> Result<(), CliError> {
+    wait(client, services, &[], Progress::default(), is_quiet).await
 }
 
 /// Also fails unless every edge node confirms the logins of these services.
-pub async fn until_routes_and_logins_work(client: &Client, names: Vec<String>) -> Result<(), CliError> {
-    wait(client, names, &[], Progress::awaiting_logins()).await
+pub async fn until_routes_and_logins_work(
+    client: &Client,
+    names: Vec<String>,
+    is_quiet: bool,
+) -> Result<(), CliError> {
+    wait(client, names, &[], Progress::awaiting_logins(), is_quiet).await
 }
 
 /// Waits for the routes of the services that the plan has changed, and for certificates that are being ordered. Only reports on the rest.
@@ -32,16 +40,17 @@ pub async fn until_planned_routes_work(client: &Client, stack: &Stack, plan: &Pl
     };
     let routed = stack.services.iter().filter(|service| service.has_routes());
     let (changed, kept): (Vec<_>, Vec<_>) = routed.map(|service| service.name.clone()).partition(is_changed);
-    wait(client, changed.clone(), &changed, Progress::default()).await?;
-    wait(client, kept.clone(), &kept, Progress::without_wait()).await
+    wait(client, changed.clone(), &changed, Progress::default(), false).await?;
+    wait(client, kept.clone(), &kept, Progress::without_wait(), false).await
 }
 
-/// `required` has the names of the services that must have routes.
+/// `required` has the names of the services that must have routes. If `is_quiet`, the URLs are not printed.
 async fn wait(
     client: &Client,
     services: Vec<String>,
     required: &[String],
     mut progress: Progress,
+    is_quiet: bool,
 ) -> Result<(), CliError> {
     // An empty list would select all services of the cluster.
     if services.is_empty() {
@@ -59,6 +68,7 @@ async fn wait(
         required.iter().try_for_each(|name| check_has_routes(name, &response.routes))?;
         for line in progress.new_lines(&response) {
             match line {
+                Line::Result(_) if is_quiet => {}
                 Line::Result(text) => print(&format!("{text}\n"))?,
                 Line::Message(text) => say(&text),
             }

@@ -17,5 +17,5 @@ pub async fn run(target: &Target, args: PsArgs) -> Result<(), CliError> {
     let mut rows: Vec<_> = response.sandboxes.into_iter().map(SandboxRow::new).collect();
     rows.retain(|row| filter::sandbox(row, &args.output.filters));
     rows.sort_by(|a, b| natural(&a.name, &b.name).then_with(|| a.id.cmp(&b.id)));
-    print(&printer.rows(&rows, args.no_trunc)?)
+    print(&printer.rows(&rows)?)
 }

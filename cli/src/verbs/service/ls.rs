@@ -12,15 +12,17 @@ use swarm_proto::v1;
 pub async fn run(target: &Target, args: ServiceLsArgs) -> Result<(), CliError> {
     let printer = Printer::<ServiceRow>::list(&args.output)?;
     let client = Client::connect_for_display(target).await?;
-    let services = matching(&client, &args.output.filters).await?;
+    print_services(&printer, filtered(client.services("").await?, &args.output.filters))
+}
+
+pub fn print_services(printer: &Printer<ServiceRow>, services: Vec<v1::Service>) -> Result<(), CliError> {
     let mut rows: Vec<ServiceRow> = services.into_iter().map(ServiceRow::new).collect();
     rows.sort_by(|a, b| natural(&a.name, &b.name));
-    print(&printer.rows(&rows, false)?)
+    print(&printer.rows(&rows)?)
 }
 
 /// The services that match the filters. Warns if a filter needs a label value that the caller may not read.
-pub async fn matching(client: &Client, filters: &Filters) -> Result<Vec<v1::Service>, CliError> {
-    let mut services = client.services("").await?;
+pub fn filtered(mut services: Vec<v1::Service>, filters: &Filters) -> Vec<v1::Service> {
     let needs_hidden_value = filters
         .iter()
         .any(|(key, label)| key == "label" && label.contains('=') && !label.starts_with("com.docker.stack."));
@@ -28,5 +30,5 @@ pub async fn matching(client: &Client, filters: &Filters) -> Result<Vec<v1::Serv
         say("warning: viewers do not see the values of labels; use `--filter label=KEY` without a value");
     }
     services.retain(|service| filter::service(service, filters));
-    Ok(services)
+    services
 }

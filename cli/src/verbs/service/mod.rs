@@ -1,6 +1,8 @@
 //! Commands about services, secrets and configs.
 
+mod create;
 pub mod data;
+mod flags;
 pub mod images;
 mod inspect;
 pub mod logins;
@@ -12,6 +14,7 @@ mod process;
 pub mod promote;
 pub mod ps;
 mod rebalance;
+mod references;
 mod restart;
 mod rm;
 mod rollback;
@@ -32,6 +35,7 @@ use swarm_spec::ServiceSpec;
 
 pub async fn dispatch(target: &Target, command: ServiceCommand) -> Result<(), CliError> {
     match command {
+        ServiceCommand::Create(args) => create::run(target, *args).await,
         ServiceCommand::Ls(args) => ls::run(target, args).await,
         ServiceCommand::Inspect(args) => inspect::run(target, args).await,
         ServiceCommand::Ps(args) => ps::run(target, args).await,
@@ -41,7 +45,7 @@ pub async fn dispatch(target: &Target, command: ServiceCommand) -> Result<(), Cl
         ServiceCommand::Run(args) => process::run(target, args).await,
         ServiceCommand::PortForward(args) => port_forward::run(target, args).await,
         ServiceCommand::Scale(args) => scale::scale(target, args).await,
-        ServiceCommand::Update(args) => update::run(target, args).await,
+        ServiceCommand::Update(args) => update::run(target, *args).await,
         ServiceCommand::Rollback(args) => rollback::run(target, args).await,
         ServiceCommand::Promote(args) => promote::run(target, args).await,
         ServiceCommand::Restart(args) => restart::run(target, args).await,

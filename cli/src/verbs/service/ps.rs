@@ -55,8 +55,7 @@ pub async fn print_tasks(
         }
     }
     sort(&mut rows);
-    let full_ids = false;
-    print(&printer.rows(&rows, full_ids)?)
+    print(&printer.rows(&rows)?)
 }
 
 /// Tells the user about a running or failed hook, or about canaries that wait for promotion.

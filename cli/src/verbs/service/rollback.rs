@@ -3,7 +3,7 @@
 use super::scale::{find, request, wait};
 use super::spec_of;
 use super::wait::Watch;
-use crate::args::service::ServiceArgs;
+use crate::args::service::RollbackArgs;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
 use crate::stdio::{print, print_warnings, say};
@@ -12,7 +12,7 @@ use swarm_proto::v1;
 use swarm_spec::ServiceSpec;
 use swarm_stack::plan::{Change, has_stricter_login, spec_changes};
 
-pub async fn run(target: &Target, args: ServiceArgs) -> Result<(), CliError> {
+pub async fn run(target: &Target, args: RollbackArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
     let service = find(&client, &args.service).await?;
     let mut has_routes = !service.urls.is_empty();
@@ -30,20 +30,22 @@ pub async fn run(target: &Target, args: ServiceArgs) -> Result<(), CliError> {
         } else {
             Change::list(&changes)
         };
-        print(&format!("~ service {}: {list}\n", service.name))?;
+        if !args.quiet {
+            print(&format!("~ service {}: {list}\n", service.name))?;
+        }
     }
     let current = spec_of(&service)?;
     let adds_login = earlier_spec(&service)?.is_some_and(|earlier| has_stricter_login(&current, &earlier));
     let if_revision = Some(service.revision);
     let update = v1::UpdateServiceRequest { rollback: true, if_revision, ..request(&service)? };
-    let watch = Watch::new(&client, [&service]).await?.for_rollback();
+    let watch = Watch::new(&client, [&service]).await?.for_rollback().with_quiet(args.quiet);
     print_warnings(&call(client.control().update_service(update)).await?.warnings);
     let routed = Vec::from_iter((has_routes && !args.detach).then(|| service.name.clone()));
     wait(watch, &[service], args.detach).await?;
     if adds_login {
-        until_routes_and_logins_work(&client, routed).await
+        until_routes_and_logins_work(&client, routed, args.quiet).await
     } else {
-        until_routes_work(&client, routed).await
+        until_routes_work(&client, routed, args.quiet).await
     }
 }
 

@@ -43,7 +43,7 @@ async fn list(
     files.retain(|file| filter::secret_or_config(file, &args.output.filters));
     let mut rows: Vec<SecretOrConfigRow> = files.into_iter().map(SecretOrConfigRow::new).collect();
     rows.sort_by(|a, b| natural(&a.name, &b.name));
-    print(&printer.rows(&rows, false)?)
+    print(&printer.rows(&rows)?)
 }
 
 async fn inspect(

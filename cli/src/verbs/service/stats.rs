@@ -18,6 +18,5 @@ pub async fn run(target: &Target, args: StatsArgs) -> Result<(), CliError> {
     tasks.retain(|task| filter::stats(task, &args.output.filters));
     let mut rows: Vec<StatsRow> = tasks.into_iter().map(StatsRow::new).collect();
     rows.sort_by(|a, b| natural(&a.name, &b.name));
-    let full_ids = false;
-    print(&printer.rows(&rows, full_ids)?)
+    print(&printer.rows(&rows)?)
 }

@@ -34,7 +34,7 @@ pub async fn run(target: &Target, args: HistoryArgs) -> Result<(), CliError> {
     let now_ms = swarm_os::now_ms();
     let rows = history.releases.into_iter().map(|release| ReleaseRow::new(release, now_ms));
     let rows: Vec<ReleaseRow> = rows.filter(|row| filter::release(row, &args.output.filters)).collect();
-    print(&printer.rows(&rows, true)?)?;
+    print(&printer.rows(&rows)?)?;
     if printer.is_default_table() {
         rows.iter().filter_map(ReleaseRow::note).for_each(|note| say(&note));
     }

@@ -24,5 +24,5 @@ pub async fn run(target: &Target, args: StackLsArgs) -> Result<(), CliError> {
     services.iter().filter(|service| is_listed(&service.document)).for_each(note_gate);
     let rows: Vec<StackRow> =
         stacks.into_iter().map(|(name, services)| StackRow { name, services }).collect();
-    print(&printer.rows(&rows, true)?)
+    print(&printer.rows(&rows)?)
 }

@@ -13,6 +13,7 @@ mod read;
 mod releases;
 mod rm;
 mod scope;
+mod services;
 
 use crate::args::stack::StackCommand;
 use crate::client::Target;
@@ -28,6 +29,7 @@ pub async fn dispatch(target: &Target, command: StackCommand) -> Result<(), CliE
         StackCommand::Deploy(args) => deploy::run(target, args).await,
         StackCommand::Ls(args) => ls::run(target, args).await,
         StackCommand::Ps(args) => ps::run(target, args).await,
+        StackCommand::Services(args) => services::run(target, args).await,
         StackCommand::Logs(args) => logs::run(target, args).await,
         StackCommand::History(args) => history::run(target, args).await,
         StackCommand::Rollback(args) => deploy::rollback::run(target, args).await,

@@ -100,8 +100,7 @@ async fn list(target: &Target, args: TokenLsArgs) -> Result<(), CliError> {
             .await?;
     let tokens = response.tokens.into_iter().filter(|token| filter::join_token(token, &args.output.filters));
     let rows: Vec<_> = tokens.map(TokenRow::new).collect();
-    let full_ids = true;
-    print(&printer.rows(&rows, full_ids)?)
+    print(&printer.rows(&rows)?)
 }
 
 async fn revoke(target: &Target, args: TokenRevokeArgs) -> Result<(), CliError> {

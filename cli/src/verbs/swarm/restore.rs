@@ -4,6 +4,7 @@ use super::{contents, join_command};
 use crate::args::swarm::RestoreArgs;
 use crate::client::{Client, Target, within};
 use crate::error::CliError;
+use crate::render::time::Time;
 use crate::stdio::{print, say};
 use crate::verbs::backups::settings::repository;
 use crate::verbs::passphrase::{self, PASSPHRASE};
@@ -11,7 +12,6 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 use std::time::Duration;
-use swarm_model::rfc3339;
 use swarm_proto::v1::{self, restore_part::Part};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -163,7 +163,7 @@ fn restore_message(response: &v1::RestoreResponse) -> String {
          To add a worker to this swarm, run the following command:\n\n{}",
         response.node,
         contents(&backup),
-        rfc3339(backup.made_ms),
+        Time(backup.made_ms).utc(),
         response.advertise_addr,
         join_command(&response.join_token_worker, &response.advertise_addr),
     )

@@ -5,11 +5,11 @@ use super::restore::{begin, print_cautions};
 use crate::args::swarm::RestoreArgs;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
+use crate::render::time::Time;
 use crate::stdio::{print, say};
 use crate::verbs::backups::replace::{check_nothing_lost, start_services, take_over};
 use crate::verbs::passphrase::{self, PASSPHRASE};
 use std::collections::BTreeSet;
-use swarm_model::rfc3339;
 use swarm_proto::v1::{self, restore_part::Part};
 
 const RESUME: &str = "swarmctl update --scheduling resume";
@@ -44,7 +44,11 @@ pub async fn run(
     let parts = tokio_stream::once(v1::RestorePart { part: Some(Part::Begin(begin)) });
     let response = client.membership()?.restore(parts).await?.into_inner();
     let backup = response.backup.clone().unwrap_or_default();
-    print(&format!("Restored the cluster as of {}, with {}.\n", rfc3339(backup.made_ms), contents(&backup)))?;
+    print(&format!(
+        "Restored the cluster as of {}, with {}.\n",
+        Time(backup.made_ms).utc(),
+        contents(&backup)
+    ))?;
     let result = bring_back(target, args, &response).await;
     if !args.drill {
         print_cautions(&response)?;

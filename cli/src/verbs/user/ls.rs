@@ -15,5 +15,5 @@ pub async fn run(target: &Target, args: UserLsArgs) -> Result<(), CliError> {
         call_allowing_stale(client.control().list_users(allowing_stale(v1::ListUsersRequest {}))).await?;
     let users = response.users.into_iter().filter(|user| filter::user(user, &args.output.filters));
     let rows: Vec<_> = users.map(UserRow::new).collect();
-    print(&printer.rows(&rows, true)?)
+    print(&printer.rows(&rows)?)
 }

@@ -5,11 +5,12 @@ use crate::args::user::UserRenewArgs;
 use crate::client::contexts::{Context, Contexts};
 use crate::client::{Client, Identity, Target, call, request_id};
 use crate::error::{CliError, list_help};
+use crate::render::time::Time;
 use crate::stdio::{print, say};
 use crate::verbs::level;
 use std::sync::Arc;
 use swarm_identity::UserIdentity;
-use swarm_model::{USER_RENEWAL_LEVEL, rfc3339};
+use swarm_model::USER_RENEWAL_LEVEL;
 use swarm_proto::v1;
 
 pub async fn run(target: &Target, args: UserRenewArgs) -> Result<(), CliError> {
@@ -34,7 +35,7 @@ pub async fn run(target: &Target, args: UserRenewArgs) -> Result<(), CliError> {
     let user = identity.user().clone();
     let contexts = Contexts::of_user();
     contexts.update(name, &Context { identity: Some(Arc::new(identity)), ..contexts.load(name)? })?;
-    say(&format!("The identity of context \"{name}\" now expires at {}.", rfc3339(user.expires_ms)));
+    say(&format!("The identity of context \"{name}\" now expires {}.", Time(user.expires_ms).in_full()));
     print(&format!("{}\n", user.user))
 }
 

@@ -20,7 +20,7 @@ pub async fn run(target: &Target, args: VolumeLsArgs) -> Result<(), CliError> {
         volumes.dedup_by(|a, b| a.name == b.name);
     }
     let rows: Vec<_> = volumes.into_iter().map(VolumeRow::new).collect();
-    print(&printer.rows(&rows, true)?)
+    print(&printer.rows(&rows)?)
 }
 
 pub async fn records(client: &Client, with_sizes: bool) -> Result<Vec<v1::Volume>, CliError> {

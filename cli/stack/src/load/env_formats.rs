@@ -122,6 +122,13 @@ fn change(file: &EnvFile, docker: &Line) -> &'static str {
     }
 }
 
+/// The variables of a file for `--env-file`, in their order.
+pub fn read_docker_env(data: &[u8], variables: Lookup<'_>) -> Result<Vec<(String, String)>, EnvProblem> {
+    let file = EnvFile::parse(data).map_err(|text| EnvProblem { line: 1, text })?;
+    let (lines, _) = docker_lines(&file, None, variables)?;
+    Ok(lines.into_iter().map(|line| (line.key, line.value)).collect())
+}
+
 /// Reads a file as Docker's client does. A line that the client rejects, such as `export A=1`, is taken from `compose` if that is given.
 pub fn docker_lines(
     file: &EnvFile,

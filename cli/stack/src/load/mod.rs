@@ -14,6 +14,8 @@ mod profiles;
 #[cfg(test)]
 mod tests;
 
+pub use env_formats::read_docker_env;
+
 use crate::fields::Findings;
 use crate::inputs::{Inputs, Options, Source, decode};
 use crate::merge::{apply_tags, merge};

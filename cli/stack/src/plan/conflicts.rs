@@ -4,21 +4,26 @@ use super::Deployed;
 use super::services::changes_mode;
 use crate::route_labels::of_labels;
 use crate::{Problem, Stack, StackNetwork, StackSecretOrConfig, StackService};
-use swarm_model::{BOUND_PORTS_LEVEL, LOGIN_LEVEL, ROUTES_LEVEL};
+use swarm_model::{BOUND_PORTS_LEVEL, LOGIN_LEVEL, ROUTES_LEVEL, STACK_LABEL};
 use swarm_spec::check_spec_size;
 
 pub fn find(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
     if let Some(problem) = similar_stack(name, stack, deployed) {
         return [problem].into();
     }
-    let networks =
-        stack.networks.iter().filter_map(|network| Some((network.at, network_conflict(network, deployed)?)));
-    let files = stack.files.iter().filter_map(|file| Some((file.at, file_conflict(file, deployed)?)));
     let services = stack
         .services
         .iter()
-        .filter_map(|service| Some((service.at, service_conflict(name, service, deployed)?)));
-    networks.chain(files).chain(services).map(|(at, text)| Problem::new(at, text)).collect()
+        .filter_map(|service| Some(Problem::new(service.at, service_conflict(name, service, deployed)?)));
+    object_conflicts(name, stack, deployed).into_iter().chain(services).collect()
+}
+
+/// The conflicts of networks, secrets and configs. They do not depend on images, so a deploy can report them before it builds.
+pub fn object_conflicts(name: &str, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
+    let networks =
+        stack.networks.iter().filter_map(|network| Some((network.at, network_conflict(network, deployed)?)));
+    let files = stack.files.iter().filter_map(|file| Some((file.at, file_conflict(name, file, deployed)?)));
+    networks.chain(files).map(|(at, text)| Problem::new(at, text)).collect()
 }
 
 /// Names of services and networks ignore case, so the objects of both stacks would collide.
@@ -46,7 +51,7 @@ fn network_conflict(network: &StackNetwork, deployed: &Deployed) -> Option<Strin
     }
 }
 
-fn file_conflict(file: &StackSecretOrConfig, deployed: &Deployed) -> Option<String> {
+fn file_conflict(stack: &str, file: &StackSecretOrConfig, deployed: &Deployed) -> Option<String> {
     let (kind, name) = (file.kind, &file.name);
     let data = file.contents.as_ref().and_then(|contents| contents.data.bytes());
     if let Some(Err(reason)) = data.map(|data| kind.check_size(name, data)) {
@@ -54,7 +59,8 @@ fn file_conflict(file: &StackSecretOrConfig, deployed: &Deployed) -> Option<Stri
     }
     match (&file.contents, deployed.files.get(&(kind, name.clone()))) {
         (None, None) => Some(format!(
-            "external {kind} \"{name}\" does not exist; create it with `swarmctl {kind} create {name} FILE`"
+            "external {kind} \"{name}\" does not exist; create it with `swarmctl {kind} create {name} FILE`; \
+             for the stack's deployers to use it, add `--label {STACK_LABEL}={stack}`"
         )),
         // The API would take empty data in an update to mean "keep the data".
         _ if data.is_some_and(<[u8]>::is_empty) => Some(format!("{kind} \"{name}\" is empty")),

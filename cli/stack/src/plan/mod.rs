@@ -22,6 +22,7 @@ mod orphans;
 mod outline;
 mod prepare;
 mod prerequisites;
+mod public_ports;
 mod rollout;
 mod route_moves;
 mod services;
@@ -30,12 +31,14 @@ mod warnings;
 
 pub use changes::{Change, spec_changes};
 pub(crate) use changes::{comparable, exact_changes};
+pub use conflicts::object_conflicts;
 pub use data::services_to_inspect;
 pub use deployed::{
     Comparison, Deployed, DeployedSecretOrConfig, DeployedService, DeployedTask, DeployedVolume,
 };
 pub use logins::{has_stricter_login, opened_route};
 pub use outline::PlannedStep;
+pub use public_ports::{PublicPorts, newly_public_ports};
 pub(crate) use services::files_of;
 pub use swarm_services::{NewWriter, PredecessorKind, hook_output_warnings};
 pub use unused::{ObjectKind, UnusedObject};

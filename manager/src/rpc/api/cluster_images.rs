@@ -40,8 +40,9 @@ fn listed_images(state: &State, scope: &StackScope, copies: &ImageCopies) -> Vec
     for image in state.images().filter(|image| scope.includes(&image.stack)) {
         let services = users.get(&image.reference).into_iter().flatten();
         let visible = services.filter(|service| scope.includes(&service.stack));
-        let mut services: Vec<String> = visible.map(|service| service.spec.name.to_string()).collect();
-        services.sort();
+        // No list has the job of a `pre_start` step, so its service stands for it.
+        let owners = visible.map(|&service| state.step_owner(service).unwrap_or(service));
+        let services: BTreeSet<String> = owners.map(|service| service.spec.name.to_string()).collect();
         let blobs: BTreeMap<_, _> = image.blobs().map(|blob| (blob.digest, blob)).collect();
         listed.push(v1::ListedImage {
             reference: image.reference.to_string(),
@@ -52,7 +53,7 @@ fn listed_images(state: &State, scope: &StackScope, copies: &ImageCopies) -> Vec
             stored_size: blobs.values().map(|blob| blob.stored_size).sum(),
             is_kept: image.is_kept,
             pushed_ms: image.pushed_ms,
-            services,
+            services: services.into_iter().collect(),
             releases: releases.remove(&image.reference).unwrap_or_default(),
             copies: count(copies.copies(&image.reference)),
         });

@@ -14,11 +14,7 @@ use swarm_state::State;
 pub fn to_message(state: &State, task: &Task, hold_reasons: &BTreeMap<TaskId, String>) -> v1::Task {
     let mut status = v1::TaskStatus::from(&task.status);
     if task.is_held && task.is_live() && status.message.is_empty() {
-        let default_message = if status.is_prepared {
-            "waiting for its turn to replace the previous task"
-        } else {
-            "preparing"
-        };
+        let default_message = if status.is_prepared { "waiting for its turn to start" } else { "preparing" };
         status.message = hold_reasons.get(&task.id).map_or(default_message, String::as_str).to_owned();
     } else if let Some(reason) =
         hold_reasons.get(&task.id).filter(|_| status.message.is_empty() || task.hands_over)

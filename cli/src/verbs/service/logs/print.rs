@@ -18,6 +18,7 @@ const REMEMBERED_CONTAINERS: usize = 4;
 pub(super) struct Printer {
     timestamps: bool,
     follow: bool,
+    no_trunc: bool,
     stdout: Destination,
     stderr: Destination,
     /// The last containers that have printed under each name, newest first.
@@ -57,7 +58,14 @@ impl Printer {
     pub(super) fn new(flags: &LogFlags) -> Self {
         let [stdout, stderr] = [io::stdout().is_terminal(), io::stderr().is_terminal()]
             .map(|is_terminal| Destination { escapes: is_terminal && !flags.raw, open_line: None });
-        Self { timestamps: flags.timestamps, follow: flags.follow, stdout, stderr, ..Self::default() }
+        Self {
+            timestamps: flags.timestamps,
+            follow: flags.follow,
+            no_trunc: flags.no_trunc,
+            stdout,
+            stderr,
+            ..Self::default()
+        }
     }
 
     pub(super) fn format(&mut self, batch: &LogBatch) -> Output {
@@ -104,18 +112,16 @@ impl Printer {
             0 => format!("{}@{}", source.service_name, source.hostname),
             slot => format!("{}.{slot}@{}", source.service_name, source.hostname),
         };
+        let id = if self.no_trunc { &source.container } else { short_id(source) };
         if source.is_earlier {
-            return format!("{name} (earlier {}) | ", short_id(source));
+            return format!("{name} (earlier {id}) | ");
         }
         let known = self.containers.entry(name.clone()).or_default();
         if !known.contains(&source.container) {
             known.push_front(source.container.clone());
             known.truncate(REMEMBERED_CONTAINERS);
             if known.len() > 1 {
-                self.add_message(
-                    &format!("note: {name} continues in container {}", short_id(source)),
-                    output,
-                );
+                self.add_message(&format!("note: {name} continues in container {id}"), output);
             }
         }
         format!("{name} | ")

@@ -18,7 +18,8 @@ const PORTION: Duration = Duration::from_millis(400);
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the rest of the output may take once the step has ended.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(10);
-const FLAGS: LogFlags = LogFlags { follow: true, tail: None, since: None, timestamps: false, raw: false };
+const FLAGS: LogFlags =
+    LogFlags { follow: true, tail: None, since: None, timestamps: false, raw: false, no_trunc: false };
 
 pub struct StepLog {
     job: String,

@@ -47,6 +47,7 @@ pub struct Watch<'c> {
     /// The cause that is assumed for a rollback if the manager is too old to send one.
     rollback_cause: RolloutCause,
     started: Instant,
+    is_quiet: bool,
 }
 
 impl<'c> Watch<'c> {
@@ -73,7 +74,13 @@ impl<'c> Watch<'c> {
             hooks: BTreeMap::new(),
             rollback_cause: RolloutCause::TaskFailed,
             started: Instant::now(),
+            is_quiet: false,
         })
+    }
+
+    /// If `is_quiet`, only errors and warnings are printed.
+    pub fn with_quiet(self, is_quiet: bool) -> Self {
+        Self { is_quiet, ..self }
     }
 
     /// For a command that has asked for a rollback.
@@ -203,7 +210,8 @@ impl<'c> Watch<'c> {
     /// Returns false if the service has no hook that began after the command did.
     async fn print_hook(&mut self, service: &v1::Service) -> Result<bool, CliError> {
         let name = &service.name;
-        let Some(hook) = self.before.entry(name.clone()).or_default().new_hook(service) else {
+        let hook = self.before.entry(name.clone()).or_default().new_hook(service);
+        let Some(hook) = hook.filter(|_| !self.is_quiet) else {
             return Ok(false);
         };
         self.hooks.entry(name.clone()).or_default().advance(self.client, name, hook).await?;
@@ -251,7 +259,10 @@ impl<'c> Watch<'c> {
         if self.last_printed.get(name) == Some(&text) {
             return Ok(false);
         }
-        print(&format!("{name}   {text}\n"))?;
+        if !self.is_quiet {
+            let width = self.before.keys().map(String::len).max().unwrap_or_default();
+            print(&format!("{name:width$}   {text}\n"))?;
+        }
         self.last_printed.insert(name.to_owned(), text);
         Ok(true)
     }

@@ -3,10 +3,10 @@
 use super::baseline::Baseline;
 use crate::error::with_details;
 use crate::render::gates::{failed_hook, is_start_held, promotable_since_ms, running_hook, running_step};
+use crate::render::time::Time;
 use crate::verbs::service::spec_of;
 use crate::verbs::service::stopping::{Nodes, is_active, unconfirmed};
 use std::collections::BTreeSet;
-use swarm_model::rfc3339;
 use swarm_proto::v1::{self, RolloutCause, RolloutPhase, TaskState};
 use swarm_release::MAX_FAILURES;
 
@@ -29,7 +29,7 @@ pub fn status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes, before: 
     if let Some(schedule) = service.schedule() {
         return Status::Converged(match schedule.next_ms {
             0 => format!("runs on request: `swarmctl job run {}`", service.name),
-            next_ms => format!("scheduled, next run at {}", rfc3339(next_ms)),
+            next_ms => format!("scheduled, next run {}", Time(next_ms).in_full()),
         });
     }
     let progress = match before.scaled_while_paused(service) {
@@ -164,6 +164,7 @@ fn current_status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> S
         .or_else(|| with_message().next().filter(|_| is_updating));
     let delay = match delayed {
         Some((_, status)) => format!(": {}", failure_reason(status)),
+        None if current.iter().any(|(_, status)| lacks_image(status)) => ": pulling the image".to_owned(),
         None => String::new(),
     };
     if let Some(update) = &service.update {
@@ -201,6 +202,14 @@ fn current_status(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> S
         0 => Status::Converged(text),
         completed => Status::Converged(format!("{text}, {completed} completed")),
     }
+}
+
+/// A node reports a pull only once it has taken a minute.
+fn lacks_image(status: &v1::TaskStatus) -> bool {
+    status.state() == TaskState::Starting
+        && !status.is_prepared
+        && status.container.is_empty()
+        && status.last_attempt.is_none()
 }
 
 /// The manager decides the result of a rollout. `progress` is as in `2 of 3 updated`.

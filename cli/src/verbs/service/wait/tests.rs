@@ -36,6 +36,14 @@ fn service_converges_when_it_is_stable_and_all_tasks_run() {
 }
 
 #[test]
+fn task_without_its_image_is_said_to_pull_it() {
+    let mut starting = [task(TaskState::Starting, 0)];
+    assert_eq!(of(&service(), &starting), Status::Waiting("0 of 2 running: pulling the image".into()));
+    starting[0].status.as_mut().unwrap().container = "c".into();
+    assert_eq!(of(&service(), &starting), Status::Waiting("0 of 2 running".into()));
+}
+
+#[test]
 fn periodic_task_counts_as_converged_between_runs() {
     let mut idle = task(TaskState::Starting, 0);
     idle.status.as_mut().unwrap().last_attempt =

@@ -17,8 +17,8 @@ use crate::verbs::stack::follow::{Display, Follower, Report, Snapshot, announce}
 use std::collections::BTreeSet;
 use swarm_model::RELEASE_RUNS_LEVEL;
 use swarm_proto::v1::{self, ReleaseState, ServicePhase};
-use swarm_stack::Stack;
-use swarm_stack::plan::{Deployed, Plan, plan};
+use swarm_stack::plan::{Deployed, Plan, PublicPorts, newly_public_ports, plan};
+use swarm_stack::{Problem, Stack};
 
 /// The arguments that both commands have.
 pub struct Options<'o> {
@@ -44,13 +44,8 @@ pub struct Deployment<'d> {
 impl Deployment<'_> {
     /// Prints the conflicts if there is no plan.
     pub fn plan(&self) -> Result<Plan, CliError> {
-        plan(self.options.name, self.stack, self.deployed, self.options.prune).map_err(|conflicts| {
-            for conflict in &conflicts {
-                let text = Stack::show(&self.stack.sources, conflict);
-                print_error(&CliError::from_message(CliError::Failed, &text));
-            }
-            CliError::Reported(exit::FAILED)
-        })
+        plan(self.options.name, self.stack, self.deployed, self.options.prune)
+            .map_err(|conflicts| report_conflicts(self.stack, &conflicts))
     }
 
     pub async fn apply(&self, plan: &Plan, built: &mut BuiltImages<'_>) -> Result<Attempt, CliError> {
@@ -212,6 +207,18 @@ impl Deployment<'_> {
         }
     }
 
+    fn warn_of_public_ports(&self) {
+        let Self { invocation, stack, deployed, .. } = self;
+        for service in &stack.services {
+            let before = deployed.services.get(&service.name).map(|known| &known.spec);
+            for PublicPorts { warning, help } in newly_public_ports(&service.name, before, &service.spec) {
+                let warning = Stack::show(&stack.sources, &Problem::new(service.at, warning));
+                invocation.say_once(&format!("warning: {warning}"));
+                invocation.say_once(&format!("help: {help}"));
+            }
+        }
+    }
+
     fn note_unused(&self, plan: &Plan) {
         plan.unused.iter().for_each(|unused| say(&format!("note: {}", unused.note(self.client.command()))));
     }
@@ -234,6 +241,7 @@ impl Deployment<'_> {
         for warning in &plan.warnings {
             invocation.say_once(&format!("warning: {}", Stack::show(&stack.sources, warning)));
         }
+        self.warn_of_public_ports();
         if plan.has_updates() && !deployed.can_redeploy() {
             invocation.say_once(&format!(
                 "warning: the cluster is at feature level {}, so any update may replace containers and rerun jobs; a changed secret or config first \
@@ -255,6 +263,13 @@ impl Deployment<'_> {
         }
         Ok(())
     }
+}
+
+pub fn report_conflicts(stack: &Stack, conflicts: &[Problem]) -> CliError {
+    for conflict in conflicts {
+        print_error(&CliError::from_message(CliError::Failed, &Stack::show(&stack.sources, conflict)));
+    }
+    CliError::Reported(exit::FAILED)
 }
 
 /// True if the service's last step has not been taken.

@@ -28,6 +28,22 @@ pub async fn read(
     stack: &Stack,
     logins: &ServiceLogins,
 ) -> Result<Deployed, CliError> {
+    let mut deployed =
+        Deployed { volumes: find_volumes(client, stack).await?, ..outline(client, cluster).await? };
+    compare_secrets_and_configs(client, cluster, stack, &mut deployed).await?;
+    compare_logins(client, cluster, logins, &mut deployed).await?;
+    for service in stack.services.iter().filter_map(|service| cluster.services.get(&service.name)) {
+        let is_backing_off = is_backing_off(client, service).await?;
+        if let Some(known) = deployed.services.get_mut(&service.name) {
+            known.is_backing_off = is_backing_off;
+            known.has_not_come_up = stack.restores.is_some() && has_not_come_up(client, service).await?;
+        }
+    }
+    Ok(deployed)
+}
+
+/// The part that depends on no stack.
+pub async fn outline(client: &Client, cluster: &Cluster) -> Result<Deployed, CliError> {
     let overview = call(client.control().get_cluster(v1::GetClusterRequest {})).await?;
     let network = |(name, network): (&String, &v1::Network)| {
         Some((name.clone(), network.spec.clone()?.try_into().ok()?))
@@ -40,7 +56,7 @@ pub async fn read(
         settings.as_ref().is_some_and(|settings| settings.encryption_or_default().phase.is_on());
     let http = settings.and_then(|settings| settings.http);
     let proxy_ports = http.into_iter().flat_map(|http| [http.http_port, http.https_port]);
-    let mut deployed = Deployed {
+    Ok(Deployed {
         feature_level,
         is_encrypted,
         proxy_ports: proxy_ports.filter_map(|port| u16::try_from(port).ok()).collect(),
@@ -49,19 +65,9 @@ pub async fn read(
         subnets: cluster.networks.iter().map(subnets).collect(),
         files: cluster.files.iter().map(|(key, listed)| (key.clone(), file(listed))).collect(),
         services: services(cluster)?,
-        volumes: find_volumes(client, stack).await?,
+        volumes: Vec::new(),
         volume_hosts: BTreeMap::new(),
-    };
-    compare_secrets_and_configs(client, cluster, stack, &mut deployed).await?;
-    compare_logins(client, cluster, logins, &mut deployed).await?;
-    for service in stack.services.iter().filter_map(|service| cluster.services.get(&service.name)) {
-        let is_backing_off = is_backing_off(client, service).await?;
-        if let Some(known) = deployed.services.get_mut(&service.name) {
-            known.is_backing_off = is_backing_off;
-            known.has_not_come_up = stack.restores.is_some() && has_not_come_up(client, service).await?;
-        }
-    }
-    Ok(deployed)
+    })
 }
 
 /// `data` starts as `Same`; [`compare_secrets_and_configs`] corrects it.

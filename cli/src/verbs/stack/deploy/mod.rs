@@ -31,7 +31,7 @@ use crate::verbs::level;
 use crate::verbs::service::images::{Images, Lookup, check_login};
 use crate::verbs::service::logins::Logins;
 use crate::verbs::service::spec_of;
-use apply::{Deployment, Options};
+use apply::{Deployment, Options, report_conflicts};
 use buildx::Buildx;
 use built::{BuiltImages, keep_current_images, plan_builds};
 use identity_files::IdentitySearch;
@@ -40,7 +40,7 @@ use project_files::Shipment;
 use std::collections::BTreeMap;
 use swarm_model::{BACKUPS_LEVEL, IMAGES_LEVEL, ImageRef, RELEASES_LEVEL};
 use swarm_spec::{MountType, image};
-use swarm_stack::plan::{Comparison, Deployed};
+use swarm_stack::plan::{Comparison, Deployed, object_conflicts};
 use swarm_stack::{BuildOptions, ImageSource, Stack};
 
 /// Registry logins as in `X-Registry-Auth`, by the name of the service. Empty without `--with-registry-auth`.
@@ -118,6 +118,7 @@ impl<'d> Deploy<'d> {
         let client = invocation.client;
         let mut built = BuiltImages::default();
         if !self.stack.builds.is_empty() {
+            self.check_before_build().await?;
             let (bake, builds) = plan_builds(&self.stack, &client.persist(|| client.nodes()).await?)?;
             let buildx = buildx.insert(Buildx::new(bake)?);
             let identities = IdentitySearch::start(&self.stack);
@@ -128,6 +129,16 @@ impl<'d> Deploy<'d> {
         }
         let images = self.pin_images().await?;
         invocation.until_current(async || self.attempt(&images, &mut built).await).await
+    }
+
+    /// A build can take minutes, so a missing secret is reported first.
+    async fn check_before_build(&self) -> Result<(), CliError> {
+        let client = self.invocation.client;
+        let deployed = client.persist(|| deployed::outline(client, &self.cluster)).await?;
+        match object_conflicts(&self.args.stack, &self.stack, &deployed).as_slice() {
+            [] => Ok(()),
+            conflicts => Err(report_conflicts(&self.stack, conflicts)),
+        }
     }
 
     async fn attempt(&mut self, images: &Images, built: &mut BuiltImages<'_>) -> Result<Attempt, CliError> {

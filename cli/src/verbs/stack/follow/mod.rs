@@ -60,7 +60,7 @@ impl Follower<'_> {
         let snapshot = &Snapshot::read_or_warn(client, stack).await;
         Report { command: client.command(), stack, progress, snapshot, display: &display }.print()?;
         let routed = snapshot.services.values().filter(|service| !service.urls.is_empty());
-        match until_routes_work(client, routed.map(|service| service.name.clone()).collect()).await {
+        match until_routes_work(client, routed.map(|service| service.name.clone()).collect(), false).await {
             Err(error) if error.exit_code() == exit::NOT_PERMITTED => Ok(()),
             result => result,
         }

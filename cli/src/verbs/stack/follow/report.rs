@@ -2,6 +2,7 @@
 
 use super::{Display, Snapshot, wait_help};
 use crate::error::{CliError, exit, with_details};
+use crate::render::time::Time;
 use crate::stdio::{print_error, say};
 use crate::verbs::service::stopping::warn_unconfirmed;
 use crate::verbs::service::wait::help::{after_failed_hook, for_missing_volume, next_step};
@@ -41,6 +42,7 @@ impl Report<'_> {
         for line in progress.services.iter().filter(|line| !line.handback.is_empty()) {
             say(&format!("note: service \"{}\" {}", line.name, line.handback));
         }
+        progress.services.iter().for_each(|line| self.note_next_run(&line.name));
         for route in &progress.opened_routes {
             say(&format!(
                 "warning: route \"{route}\" loses its login with the failed release, so anybody can reach it"
@@ -67,6 +69,13 @@ impl Report<'_> {
             ReleaseState::Deploying | ReleaseState::AwaitingPromotion => self.note_canaries(),
         }
         Ok(())
+    }
+
+    fn note_next_run(&self, name: &str) {
+        let schedule = self.snapshot.services.get(name).and_then(|service| service.schedule());
+        if let Some(schedule) = schedule.filter(|schedule| schedule.next_ms > swarm_os::now_ms()) {
+            say(&format!("note: job \"{name}\" runs next {}", Time(schedule.next_ms).relative()));
+        }
     }
 
     fn warn_of_removals(&self) {
