@@ -13,7 +13,7 @@ fn remote_user_creates_updates_and_rolls_back_a_service() {
     scenario(Setup::hosts(1), |w| {
         let _engines = form(w, 1)?;
         let h1 = w.host(1);
-        h1.ctl(&format!("user create anna --role operator --output {IDENTITY}"))?.ok()?;
+        h1.ctl(&format!("user create anna --role admin --output {IDENTITY}"))?.ok()?;
         let remote = |words: &str| h1.ctl(&format!("-H tcp://{} --identity {IDENTITY} {words}", h1.ip));
         remote("network create back")?.ok()?;
         for secret in ["old", "new"] {
@@ -45,7 +45,7 @@ fn remote_user_creates_updates_and_rolls_back_a_service() {
         remote("service update --rollback web")?.ok()?;
         serves("old")?;
 
-        remote(&format!("{create} --name broken --restart-condition none {IMAGE} false"))?
+        remote(&format!("{create} --name broken --restart-condition none {IMAGE} busybox false"))?
             .refused_naming(&[code::FAILED], &["non-zero exit (1)", "service rm broken"])
             .map(drop)
     });

@@ -142,7 +142,10 @@ pub fn with_docker_hint(mut error: Error, line: impl Iterator<Item = String>) ->
         hint = fallback_hint(&path, typed);
     }
     if let Some(hint) = hint {
-        error.remove(suggestion);
+        // The usage line repeats the guess.
+        if error.remove(suggestion).is_some() && kind == ContextKind::InvalidArg {
+            error.remove(ContextKind::Usage);
+        }
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint.into()]));
     } else if kind == ContextKind::InvalidArg && error.get(suggestion).is_some() {
         // A mistyped flag is not meant as a value.

@@ -164,7 +164,7 @@ async fn bad_input_fails_before_any_request() {
         ("join --token '' 192.0.2.1", 5, "empty"),
         ("join --token SWMKEY-1-a 192.0.2.1", 5, "unlock key"),
         ("service update web", 2, "--image"),
-        ("service create web", 2, "swarmctl stack deploy"),
+        ("service create --mode global --replicas 2 web", 2, "one task on each node"),
     ] {
         let outcome = daemon.run(line).await;
         assert_eq!(outcome.code, code, "{line}: {outcome:?}");
