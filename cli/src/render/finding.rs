@@ -1,10 +1,10 @@
 //! The printed form of findings, for `doctor`, `info` and `node inspect`.
 
 use super::pretty::Lines;
+use super::time::Time;
 use super::words::capital;
 use super::{Object, View};
 use serde::Serialize;
-use swarm_model::rfc3339;
 use swarm_proto::v1;
 
 /// `info` and `node inspect` list at most this many findings. `doctor` lists all.
@@ -33,7 +33,7 @@ pub struct FindingObject {
     breaks: String,
     #[serde(rename = "Cure")]
     fix: String,
-    since: String,
+    since: Time,
     /// The last log lines of a failed container, or the error of its start. Only `doctor` shows them, to users who may read logs.
     #[serde(skip_serializing_if = "String::is_empty")]
     details: String,
@@ -55,7 +55,7 @@ impl FindingObject {
             what: finding.what,
             breaks: finding.breaks,
             fix: finding.cure,
-            since: rfc3339(finding.since_ms),
+            since: Time(finding.since_ms),
             details: finding.details,
         }
     }
@@ -100,7 +100,7 @@ impl Object for FindingObject {
         lines.put(&capital(&self.severity), &self.what);
         lines.indented(1, "Details", &self.details);
         lines.indented(1, "Impact", &self.breaks).indented(1, "Fix", self.fix_with_host());
-        lines.indented(1, "Since", &self.since).finish()
+        lines.indented(1, "Since", self.since.in_full()).finish()
     }
 }
 

@@ -12,9 +12,9 @@ const SEE_ALSO: [&str; GROUPS.len()] = [
     "[Services](../concepts/services.md), [Stack files](stack-files.md), [Networks](../concepts/networks.md), \
      [Network policies](../guides/network-policies.md)",
     "[Installation](../getting-started/install.md), [Configuration](configuration.md#cluster-settings), \
-     [Managers](../concepts/managers.md), [Operations](../guides/operations.md), [Backup](../guides/backup.md), \
+     [Managers](../concepts/managers.md), [Drain](../guides/drain.md), [Backup](../guides/backup.md), \
      [Security](../guides/security.md)",
-    "[Diagnose problems](../guides/doctor.md), [Trace packets](../guides/trace.md)",
+    "[Check the cluster](../guides/doctor.md), [Trace packets](../guides/trace.md)",
     "[Networks](../concepts/networks.md), [Published ports](../concepts/published-ports.md), \
      [Virtual machines](../guides/virtual-machines.md)",
 ];
