@@ -12,6 +12,8 @@ PACKAGES += $(if $(shell command -v npm),,npm)
 FULL_PACKAGES := iperf3 podman crun ufw firewalld dbus rpm lintian binutils clang llvm libbpf-dev testssl.sh nginx sqlite3 xfsprogs
 # For the servers on which `swarmctl host` is tested.
 FULL_PACKAGES += debootstrap debian-archive-keyring dpkg-dev openssh-client
+# For the tutorials' stand-ins for Docker Hub and its images.
+FULL_PACKAGES += docker-registry python3-pip
 # For the page of `swarmctl ui`. Any Chromium or Chrome will do; Ubuntu has the package only as a snap.
 FULL_PACKAGES += $(if $(shell command -v chromium chromium-browser google-chrome google-chrome-stable),,chromium)
 BENCH_PACKAGES := docker.io etcd-server busybox-static iperf3 ethtool strace netcat-openbsd
@@ -94,7 +96,7 @@ advisories: $(DENY) ## list known vulnerabilities of dependencies, except those 
 lint-scripts: packages
 	shellcheck --shell=bash --severity=warning scripts/*.sh deploy/*.sh deploy/package/*.sh tests/vm/*.sh tests/src/*.sh .ci/run
 	shellcheck --severity=warning cli/src/verbs/host/remote.sh
-	pyflakes3 scripts/*.py
+	pyflakes3 scripts/*.py deploy/examples/*/*.py
 	mypy --strict --cache-dir=/dev/null scripts/*.py
 	python3 -B scripts/run_tests_test.py
 	scripts/lint-js.sh

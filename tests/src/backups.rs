@@ -4,13 +4,14 @@ use crate::docker::{IMAGE, docker};
 use crate::host::OUTSIDE;
 use crate::{Host, Output, World, eventually};
 use anyhow::{Context, Result};
+use serde_json::json;
 use std::fs;
 use std::path::Path;
 
 pub const PASSWORD: &str = "password-of-the-repository";
 const S3_PORT: u16 = 8333;
-const S3_USERS: &str = r#"{"identities": [{"name": "test", "actions": ["Admin", "Read", "Write", "List"],
-    "credentials": [{"accessKey": "test-access", "secretKey": "test-secret"}]}]}"#;
+pub const S3_ACCESS_KEY: &str = "test-access";
+pub const S3_SECRET_KEY: &str = "test-secret";
 /// Containers take the databases' programs and libraries from the machine.
 const SYSTEM_PATHS: [&str; 4] = ["/usr", "/lib", "/lib64", "/etc/passwd"];
 
@@ -40,7 +41,12 @@ impl Repository {
     pub fn s3(w: &World) -> Result<Self> {
         let dir = w.dir().join("s3");
         fs::create_dir(&dir)?;
-        fs::write(dir.join("users.json"), S3_USERS)?;
+        let users = json!({"identities": [{
+            "name": "test",
+            "actions": ["Admin", "Read", "Write", "List"],
+            "credentials": [{"accessKey": S3_ACCESS_KEY, "secretKey": S3_SECRET_KEY}],
+        }]});
+        fs::write(dir.join("users.json"), users.to_string())?;
         let tools = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/tools/seaweedfs/bin");
         let weed = w
             .wire
@@ -56,7 +62,7 @@ impl Repository {
         Self::new(
             w,
             format!("s3:{url}/backups"),
-            "AWS_ACCESS_KEY_ID=test-access\nAWS_SECRET_ACCESS_KEY=test-secret\n",
+            &format!("AWS_ACCESS_KEY_ID={S3_ACCESS_KEY}\nAWS_SECRET_ACCESS_KEY={S3_SECRET_KEY}\n"),
         )
     }
 

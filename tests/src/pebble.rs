@@ -58,11 +58,14 @@ impl<'w> Pebble<'w> {
         Ok(pebble)
     }
 
+    pub fn directory_url() -> String {
+        format!("https://{OUTSIDE}:{ACME_PORT}/dir")
+    }
+
     /// Makes this the CA of the manager's cluster.
     pub fn configure(&self, manager: &Host) -> Result<()> {
         let root = self.private_root();
-        let flags =
-            format!("--acme-directory https://{OUTSIDE}:{ACME_PORT}/dir --acme-root {}", root.display());
+        let flags = format!("--acme-directory {} --acme-root {}", Self::directory_url(), root.display());
         manager.ctl(&format!("update {flags} --acme-email ops@example.test"))?.ok().map(drop)
     }
 

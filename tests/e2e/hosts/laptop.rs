@@ -11,7 +11,7 @@ use swarm_tests::project::Project;
 use swarm_tests::run::run;
 use swarm_tests::{Host, World, view};
 
-const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+pub const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const LIMIT: Duration = Duration::from_secs(240);
 
 /// The laptop's ssh reads only this configuration, in which each server has its name as an alias.
@@ -28,20 +28,32 @@ mount --bind wrapper /usr/bin/ssh
 cat key.pub
 "#;
 
-/// Lets the laptop log in to all servers, turns on their firewalls, and runs `make install`.
-pub fn set_up(w: &World) -> Result<Project<'_>> {
+const HARDEN: &str = r#"
+set -e
+echo 'printf "stray output"' >/root/.bashrc
+echo 'DisableForwarding yes' >/etc/ssh/sshd_config.d/tests.conf
+systemctl restart ssh
+ufw logging off; ufw allow 22/tcp; ufw --force enable
+"#;
+
+/// Lets the laptop log in to all servers, and returns it.
+pub fn allow_logins(w: &World) -> Result<&Host> {
     let (laptop, servers) = w.hosts().split_last().context("no hosts")?;
     let key = laptop.sh(SET_UP_SSH)?.ok()?;
     let script = format!(
-        "set -e
-        for home in /root /home/admin; do mkdir -p $home/.ssh; echo '{key}' >$home/.ssh/authorized_keys; done
-        echo 'printf \"stray output\"' >/root/.bashrc
-        echo 'DisableForwarding yes' >/etc/ssh/sshd_config.d/tests.conf
-        systemctl restart ssh
-        ufw logging off; ufw allow 22/tcp; ufw --force enable"
+        "set -e; for home in /root /home/admin; do mkdir -p $home/.ssh; echo '{key}' >$home/.ssh/authorized_keys; done"
     );
     for server in servers {
         server.sh(&script)?.ok()?;
+    }
+    Ok(laptop)
+}
+
+/// Also hardens the servers, and runs `make install`.
+pub fn set_up(w: &World) -> Result<Project<'_>> {
+    let laptop = allow_logins(w)?;
+    for server in &w.hosts()[..laptop.number - 1] {
+        server.sh(HARDEN)?.ok()?;
     }
     let project = Project::new(laptop, w.dir(), "shop")?;
     make_install(w, &project, "first")?;

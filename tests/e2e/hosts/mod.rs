@@ -3,3 +3,4 @@
 mod laptop;
 mod lifecycle;
 mod mishaps;
+mod tutorials;
