@@ -324,6 +324,11 @@ macro_rules! control_rpcs {
                 action: "read the logs of routes",
                 handler: |call| route_logs::read(call.ctx, &call.permit).await,
             }
+            ReadRouteTraffic read_route_traffic(ReadRouteTrafficRequest) -> ReadRouteTrafficResponse {
+                roles: Viewers, deployer: Scoped, audit: denials, freshness: CurrentOrStale,
+                action: "view the traffic of routes",
+                handler: |call| route_traffic::read(call.ctx, &call.permit).await,
+            }
             ListCertificates list_certificates(ListCertificatesRequest) -> ListCertificatesResponse {
                 roles: Viewers, deployer: Scoped, audit: denials, freshness: CurrentOrStale,
                 action: "view certificates",

@@ -66,6 +66,9 @@ pub const REPORT_ENDPOINTS: &str = "swarm-report-endpoints";
 /// Both sides reject larger messages.
 pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 
+/// The limit of routes in one `ReadRouteTraffic`. The counts of so many fit into one message of a node's session.
+pub const MAX_TRAFFIC_ROUTES: usize = 50;
+
 /// Size limit for what managers send as a whole: complete assignments, and lists that have no pages. It holds 100,000 endpoints of the
 /// largest size together with all specs, so a client can read whatever the cluster has accepted. Clients that call these methods must
 /// raise their decoding limit to this value.

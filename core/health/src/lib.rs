@@ -13,6 +13,7 @@
 //! - `cluster/`, `merge/`: the report of `swarmctl doctor`
 //! - `sites/`: routes and their certificates
 //! - `trace/`: the steps of `swarmctl trace`
+//! - `traffic.rs`: the request rates and latencies of routes
 #![no_std]
 
 extern crate alloc;
@@ -47,6 +48,7 @@ mod socket_mount;
 #[cfg(test)]
 mod tests;
 pub mod trace;
+pub mod traffic;
 mod tunnel_codes;
 pub mod tunnels;
 mod two_managers;

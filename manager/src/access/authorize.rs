@@ -199,14 +199,17 @@ pub fn permits_question(question: &question::Kind, caller_role: CallerRole) -> b
         question::Kind::Examine(_)
         | question::Kind::ReadTraffic(_)
         | question::Kind::MeasureUsage(_)
+        | question::Kind::MeasureHost(_)
         | question::Kind::ReadPolicyCounts(_) => permits(Method::Examine, caller_role),
         question::Kind::ReadLog(_) => permits_details(caller_role),
         // Only the leader asks, before tasks stop.
         question::Kind::ListBusyTasks(_) => false,
         // Only a manager itself issues tickets.
         question::Kind::DialBack(_) => false,
-        // Clients use `CheckRoutes` and `ReadRouteLogs`, for which the manager sends these requests.
-        question::Kind::CheckEdge(_) | question::Kind::ReadEdgeLog(_) => false,
+        // Clients use `CheckRoutes`, `ReadRouteLogs` and `ReadRouteTraffic`, for which the manager sends these requests.
+        question::Kind::CheckEdge(_)
+        | question::Kind::ReadEdgeLog(_)
+        | question::Kind::ReadEdgeTraffic(_) => false,
         question::Kind::FindVolumes(_) | question::Kind::FindPaths(_) => {
             permits(Method::AdoptVolumes, caller_role)
         }

@@ -160,7 +160,7 @@ fn user_roles_include_lower_ones_but_never_node_methods() {
     };
     let (viewer, operator, admin) = (of(VIEWER), of(OPERATOR), of(ADMIN));
     assert!(viewer.is_subset(&operator) && operator.is_subset(&admin));
-    assert_eq!((viewer.len(), operator.len(), admin.len()), (27, 35, 68));
+    assert_eq!((viewer.len(), operator.len(), admin.len()), (28, 36, 69));
     assert_eq!(allowed(ADMIN), BTreeSet::from(["Ca", "Control", "Streams"]));
     assert!(
         !permits(Method::Issue, ADMIN) && !permits(Method::Renew, ADMIN) && !permits(Method::Propose, ADMIN)
@@ -192,6 +192,7 @@ fn user_roles_include_lower_ones_but_never_node_methods() {
     assert_eq!(trace, [true, true, false, false, false, true, true], "a trace sends packets");
     assert_eq!(asks(question::Kind::ReadLog(v1::ReadLog::default())), trace, "viewers read no logs");
     assert_eq!(asks(question::Kind::ReadEdgeLog(v1::ReadEdgeLog::default())), [false; 7]);
+    assert_eq!(asks(question::Kind::ReadEdgeTraffic(v1::ReadEdgeTraffic::default())), [false; 7]);
     let roles = CallerRole::ALL.map(permits_role);
     assert_eq!(roles, [true, true, false, false, false, false, true]);
     let deployer = CallerRole::User(UserRole::Deployer);

@@ -23,7 +23,7 @@ async fn call(channel: &Channel, method: &str) -> Result<(), Status> {
     client.server_streaming(Request::new(()), path, codec).await.map(drop)
 }
 
-const VIEWER_METHODS: [&str; 26] = [
+const VIEWER_METHODS: [&str; 27] = [
     "Streams/OpenStream",
     "Control/GetCluster",
     "Control/ListNodes",
@@ -45,13 +45,14 @@ const VIEWER_METHODS: [&str; 26] = [
     "Control/AskNode",
     "Control/ListRoutes",
     "Control/CheckRoutes",
+    "Control/ReadRouteTraffic",
     "Control/ListCertificates",
     "Control/ListImages",
     "Control/ListReleases",
     "Control/GetRelease",
     "Control/GetReleaseProgress",
 ];
-const DEPLOYER_METHODS: [&str; 39] = [
+const DEPLOYER_METHODS: [&str; 40] = [
     "Ca/GetRootCa",
     "Streams/OpenStream",
     "Control/GetCluster",
@@ -80,6 +81,7 @@ const DEPLOYER_METHODS: [&str; 39] = [
     "Control/ReadRouteLogs",
     "Control/ListRoutes",
     "Control/CheckRoutes",
+    "Control/ReadRouteTraffic",
     "Control/ListCertificates",
     "Control/ListImages",
     "Control/ReuseImage",

@@ -1,8 +1,10 @@
 //! HTTP routes with the user's own certificates, so that nothing is ordered.
 
+use crate::access::user;
 use crate::harness::Host;
 use serde_json::json;
-use swarm_proto::v1;
+use swarm_proto::v1::control_client::ControlClient;
+use swarm_proto::{MAX_TRAFFIC_ROUTES, v1};
 use tonic::Status;
 
 /// A certificate for the host, and its key.
@@ -127,4 +129,24 @@ async fn update_warns_if_routes_have_no_edge_node() {
         ..Default::default()
     };
     assert_eq!(control.update_node(unlabel).await.unwrap().into_inner().warnings.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn traffic_of_a_route_is_hidden_from_the_deployer_of_another_stack() {
+    let host = Host::first().await;
+    create_secret(&host, "tls", bundle("a.test", 2100)).await;
+    create_service(&host, "a.test", "tls").await.unwrap();
+    let request = v1::ReadRouteTrafficRequest { routes: vec!["a.test".into(), "unknown.test".into()] };
+    for (name, role, expected) in [("guest", v1::UserRole::Viewer, 1), ("ci", v1::UserRole::Deployer, 0)] {
+        let caller = user(&mut host.control().await, name, role).await;
+        let mut control = ControlClient::new(caller.channel(&host.addr.to_string()).await.unwrap());
+        let traffic = control.read_route_traffic(request.clone()).await.unwrap().into_inner();
+        assert_eq!(traffic.routes.len(), expected, "{name}");
+        // No proxy runs here, which must not look like an idle site.
+        assert_eq!(traffic.warnings.len(), expected, "{name}");
+        assert!(traffic.routes.values().all(|route| route.intervals.is_empty() && route.recent.is_none()));
+    }
+    let too_many = v1::ReadRouteTrafficRequest { routes: vec![String::new(); MAX_TRAFFIC_ROUTES + 1] };
+    let error = host.control().await.read_route_traffic(too_many).await.unwrap_err();
+    assert_eq!(error.code(), tonic::Code::InvalidArgument, "{error}");
 }

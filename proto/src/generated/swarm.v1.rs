@@ -1465,6 +1465,99 @@ pub struct EdgeLog {
     #[prost(bool, tag = "6")]
     pub has_silent_proxy: bool,
 }
+/// At most 50 routes, each by host and path. A route that does not exist, or that the caller may not see, is left out.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadRouteTrafficRequest {
+    #[prost(string, repeated, tag = "1")]
+    pub routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadRouteTrafficResponse {
+    #[prost(btree_map = "string, message", tag = "1")]
+    pub routes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        RouteTraffic,
+    >,
+    /// why requests are missing
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RouteTraffic {
+    /// oldest first, without those that no proxy has counted
+    #[prost(message, repeated, tag = "1")]
+    pub intervals: ::prost::alloc::vec::Vec<RequestSummary>,
+    /// of the last five minutes; absent if no proxy has counted
+    #[prost(message, optional, tag = "2")]
+    pub recent: ::core::option::Option<RequestSummary>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RequestSummary {
+    #[prost(uint64, tag = "1")]
+    pub start_ms: u64,
+    /// the time in which requests were counted
+    #[prost(uint64, tag = "2")]
+    pub duration_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub requests: u64,
+    /// the requests that `only_failed` selects in the log
+    #[prost(uint64, tag = "4")]
+    pub errors: u64,
+    /// until the head of the response; this field and the next are absent without requests
+    #[prost(uint32, optional, tag = "5")]
+    pub median_us: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "6")]
+    pub p95_us: ::core::option::Option<u32>,
+    /// the requests of some proxy are missing
+    #[prost(bool, tag = "7")]
+    pub is_partial: bool,
+}
+/// Reads the counts of an edge node's proxies. Answered with `edge_traffic`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadEdgeTraffic {
+    #[prost(btree_map = "string, string", tag = "1")]
+    pub routes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EdgeTraffic {
+    /// by the edge node's clock, like the other times
+    #[prost(uint64, tag = "1")]
+    pub now_ms: u64,
+    /// one for each proxy and route
+    #[prost(message, repeated, tag = "2")]
+    pub histories: ::prost::alloc::vec::Vec<ProxyHistory>,
+    /// a proxy is of a release that does not count
+    #[prost(bool, tag = "3")]
+    pub has_old_proxy: bool,
+    #[prost(bool, tag = "4")]
+    pub has_silent_proxy: bool,
+    #[prost(bool, tag = "5")]
+    pub has_no_proxy: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProxyHistory {
+    #[prost(string, tag = "1")]
+    pub route: ::prost::alloc::string::String,
+    /// when the proxy began to count
+    #[prost(uint64, tag = "2")]
+    pub since_ms: u64,
+    /// without those that had no request
+    #[prost(message, repeated, tag = "3")]
+    pub intervals: ::prost::alloc::vec::Vec<CountedInterval>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CountedInterval {
+    #[prost(uint64, tag = "1")]
+    pub start_ms: u64,
+    #[prost(uint32, tag = "2")]
+    pub errors: u32,
+    /// the number of requests, by their rounded latency in microseconds
+    #[prost(btree_map = "uint32, uint32", tag = "3")]
+    pub latencies: ::prost::alloc::collections::BTreeMap<u32, u32>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadStatsRequest {
     #[prost(string, repeated, tag = "1")]
@@ -1531,6 +1624,38 @@ pub struct MeasuredUsage {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+}
+/// Measures the whole host, which takes a second. The response is `host_usage`. Since feature level 12.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MeasureHost {}
+/// What cannot be read is absent.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HostUsage {
+    /// of the time of all CPUs
+    #[prost(uint32, optional, tag = "1")]
+    pub busy_permille: ::core::option::Option<u32>,
+    #[prost(uint32, tag = "2")]
+    pub cpus: u32,
+    /// caches that the kernel can drop are available
+    #[prost(message, optional, tag = "3")]
+    pub memory: ::core::option::Option<Capacity>,
+    /// the file systems of the daemon's state and of the engine's data
+    #[prost(message, repeated, tag = "4")]
+    pub disks: ::prost::alloc::vec::Vec<HostDisk>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Capacity {
+    #[prost(uint64, tag = "1")]
+    pub total_bytes: u64,
+    #[prost(uint64, tag = "2")]
+    pub available_bytes: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HostDisk {
+    #[prost(string, tag = "1")]
+    pub directory: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub capacity: ::core::option::Option<Capacity>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
@@ -3502,7 +3627,7 @@ pub struct Question {
     /// A node answers that it does not know a question if its release is too old for it.
     #[prost(
         oneof = "question::Kind",
-        tags = "10, 11, 20, 21, 22, 23, 24, 30, 31, 32, 33, 34, 60, 61, 62, 65, 66, 70"
+        tags = "10, 11, 20, 21, 22, 23, 24, 30, 31, 32, 33, 34, 35, 36, 60, 61, 62, 65, 66, 70"
     )]
     pub kind: ::core::option::Option<question::Kind>,
 }
@@ -3539,6 +3664,12 @@ pub mod question {
         /// since feature level 12
         #[prost(message, tag = "34")]
         ReadEdgeLog(super::ReadEdgeLog),
+        /// since feature level 12
+        #[prost(message, tag = "35")]
+        ReadEdgeTraffic(super::ReadEdgeTraffic),
+        /// since feature level 12
+        #[prost(message, tag = "36")]
+        MeasureHost(super::MeasureHost),
         /// since feature level 9
         #[prost(message, tag = "60")]
         ReadLog(super::ReadLog),
@@ -3577,7 +3708,7 @@ pub struct Answer {
     pub code: i32,
     #[prost(
         oneof = "answer::Kind",
-        tags = "10, 11, 20, 21, 22, 23, 30, 31, 32, 33, 34, 60, 61, 62, 65, 66, 70"
+        tags = "10, 11, 20, 21, 22, 23, 30, 31, 32, 33, 34, 35, 36, 60, 61, 62, 65, 66, 70"
     )]
     pub kind: ::core::option::Option<answer::Kind>,
 }
@@ -3607,6 +3738,10 @@ pub mod answer {
         EdgeStatus(super::EdgeStatus),
         #[prost(message, tag = "34")]
         EdgeLog(super::EdgeLog),
+        #[prost(message, tag = "35")]
+        EdgeTraffic(super::EdgeTraffic),
+        #[prost(message, tag = "36")]
+        HostUsage(super::HostUsage),
         #[prost(message, tag = "60")]
         LogPiece(super::LogPiece),
         #[prost(message, tag = "61")]
@@ -8874,6 +9009,31 @@ pub mod control_client {
                 .insert(GrpcMethod::new("swarm.v1.Control", "ReadRouteLogs"));
             self.inner.unary(req, path, codec).await
         }
+        /// Adds up the request counts of all edge nodes. Since feature level 12.
+        pub async fn read_route_traffic(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadRouteTrafficRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadRouteTrafficResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/ReadRouteTraffic",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "ReadRouteTraffic"));
+            self.inner.unary(req, path, codec).await
+        }
         /// The certificates of the routes' hosts, without their keys.
         pub async fn list_certificates(
             &mut self,
@@ -9924,6 +10084,14 @@ pub mod control_server {
             request: tonic::Request<super::ReadRouteLogsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ReadRouteLogsResponse>,
+            tonic::Status,
+        >;
+        /// Adds up the request counts of all edge nodes. Since feature level 12.
+        async fn read_route_traffic(
+            &self,
+            request: tonic::Request<super::ReadRouteTrafficRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadRouteTrafficResponse>,
             tonic::Status,
         >;
         /// The certificates of the routes' hosts, without their keys.
@@ -11711,6 +11879,51 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadRouteLogsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/ReadRouteTraffic" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadRouteTrafficSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::ReadRouteTrafficRequest>
+                    for ReadRouteTrafficSvc<T> {
+                        type Response = super::ReadRouteTrafficResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadRouteTrafficRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::read_route_traffic(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadRouteTrafficSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -6,10 +6,12 @@
 //! - `login.rs`: finds the login that it needs
 //! - `rewrite.rs`, `forwarded.rs`: rewrite its headers
 //! - `wire/`: repairs input before it is parsed
+//! - `history.rs`: counts the requests of a route
 
 mod cause;
 mod fields;
 mod forwarded;
+mod history;
 mod lifetime;
 mod login;
 mod owners;
@@ -22,6 +24,7 @@ mod wire;
 
 pub use cause::Cause;
 pub use forwarded::{Client, filter_request_trailers};
+pub use history::{CountedInterval, RequestHistory};
 pub use lifetime::{Arrival, Lifetime};
 pub use login::{Credentials, Login};
 pub use owners::{Owners, TaskIdentity};

@@ -21,6 +21,8 @@ pub struct Outcome {
     host_bytes: usize,
     pub status: u16,
     pub duration: Duration,
+    /// Until the head of the response, so a long download is not a slow response. `None` without a response.
+    pub latency: Option<Duration>,
     /// Counts only the response's body.
     pub sent_bytes: u64,
     /// The last one that was tried.
@@ -41,6 +43,7 @@ impl Outcome {
             host_bytes: host.len(),
             status: NO_RESPONSE,
             duration: Duration::ZERO,
+            latency: None,
             sent_bytes: 0,
             task: None,
             cause: Some(Cause::ClientLeft),

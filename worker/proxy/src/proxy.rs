@@ -10,8 +10,8 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use swarm_http::RouteTable;
-use swarm_model::{KeyText, Scheme, SiteName};
+use swarm_http::{RequestHistory, RouteTable};
+use swarm_model::{KeyText, Scheme, ServiceId, SiteName};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
@@ -80,6 +80,11 @@ impl Proxy {
 
     pub fn read_log(&self, query: &LogQuery) -> LogPage {
         self.shared.routes.read_log(query)
+    }
+
+    /// `wanted` has the service of each route, by `HttpRoute::name`. A route of another service is left out.
+    pub fn histories(&self, wanted: &BTreeMap<String, ServiceId>) -> BTreeMap<String, RequestHistory> {
+        self.shared.routes.histories(wanted)
     }
 
     /// By `HttpRoute::name`.

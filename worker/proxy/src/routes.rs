@@ -13,7 +13,8 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
-use swarm_http::{RouteTable, Router};
+use swarm_http::{RequestHistory, RouteTable, Router};
+use swarm_model::ServiceId;
 use tokio::sync::{Notify, Semaphore};
 
 /// The number of responses with one status, since the proxy has had the route.
@@ -228,6 +229,11 @@ impl Routes {
     pub fn read_log(&self, query: &LogQuery) -> LogPage {
         let table = self.table.load_full();
         self.log_reader.read(table.routes.iter().chain([&table.unrouted]).map(|route| &route.log), query)
+    }
+
+    pub fn histories(&self, wanted: &BTreeMap<String, ServiceId>) -> BTreeMap<String, RequestHistory> {
+        let history = |route: &Arc<Route>| route.log.history(*wanted.get(&route.name)?);
+        self.table().routes.iter().filter_map(|route| Some((route.name.clone(), history(route)?))).collect()
     }
 
     pub fn recent_results(&self) -> BTreeMap<String, RecentResults> {

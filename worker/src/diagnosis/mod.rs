@@ -3,6 +3,7 @@
 pub mod describe;
 pub mod figures;
 pub mod health;
+mod host_usage;
 pub mod membership;
 pub mod misconfigurations;
 mod policy_counts;

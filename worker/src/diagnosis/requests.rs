@@ -1,6 +1,7 @@
 //! Handles diagnostic requests about this node, from a manager or from the local socket.
 
 use super::describe::describe;
+use super::host_usage::measure_host;
 use super::policy_counts::read_policy_counts;
 use super::trace::{self, TraceSearches};
 use super::traffic::read_traffic;
@@ -74,14 +75,7 @@ impl Answerer {
     async fn answer_kind(&self, kind: question::Kind, within: Duration) -> Result<answer::Kind, Status> {
         let (worker, searches) = (&*self.worker, &self.searches);
         match kind {
-            question::Kind::Examine(v1::Examine {}) => {
-                let (Examination { mut findings, unfinished }, kept_volumes) =
-                    tokio::join!(worker.health.examine(within), service_tasks::kept_volumes(worker, within));
-                let now_ms = now_ms();
-                let missing = unfinished.into_iter().map(|area| unfinished_check(&worker.health.node, area));
-                findings.extend(missing.map(|finding| Finding { since_ms: now_ms, ..finding }));
-                Ok(answer::Kind::Findings(v1::Findings { kept_volumes, ..v1::Findings::new(&findings) }))
-            }
+            question::Kind::Examine(_) => Ok(answer::Kind::Findings(examine(worker, within).await)),
             question::Kind::Describe(v1::Describe {}) => {
                 Ok(answer::Kind::Description(describe(worker).await))
             }
@@ -97,6 +91,10 @@ impl Answerer {
             question::Kind::ReadEdgeLog(request) => {
                 Ok(answer::Kind::EdgeLog(edge::read_request_log(worker, request, within).await?))
             }
+            question::Kind::ReadEdgeTraffic(request) => {
+                Ok(answer::Kind::EdgeTraffic(edge::read_route_traffic(worker, request, within).await?))
+            }
+            question::Kind::MeasureHost(_) => Ok(answer::Kind::HostUsage(measure_host(worker, within).await)),
             question::Kind::ReadLog(request) => {
                 Ok(answer::Kind::LogPiece(service_tasks::read_log(worker, &request, within).await?))
             }
@@ -129,4 +127,13 @@ impl Answerer {
             }
         }
     }
+}
+
+async fn examine(worker: &WorkerContext, within: Duration) -> v1::Findings {
+    let (Examination { mut findings, unfinished }, kept_volumes) =
+        tokio::join!(worker.health.examine(within), service_tasks::kept_volumes(worker, within));
+    let now_ms = now_ms();
+    let missing = unfinished.into_iter().map(|area| unfinished_check(&worker.health.node, area));
+    findings.extend(missing.map(|finding| Finding { since_ms: now_ms, ..finding }));
+    v1::Findings { kept_volumes, ..v1::Findings::new(&findings) }
 }

@@ -13,12 +13,14 @@ mod replacement;
 mod request_log;
 mod silent_targets;
 mod table;
+mod traffic;
 
 pub(crate) use busy_tasks::busy_tasks;
 pub(crate) use check::{check_edge, response_counts};
 pub(crate) use keeper::keep_proxy;
 pub use process::{PROXY_NAME, stop_proxies};
 pub(crate) use request_log::read_request_log;
+pub(crate) use traffic::read_route_traffic;
 
 use crate::context::WorkerContext;
 use swarm_netns::NetNs;

@@ -35,6 +35,7 @@ mod rollback_help;
 mod root;
 mod route_logins;
 mod route_logs;
+mod route_traffic;
 mod routes;
 mod secrets_and_configs;
 mod service;

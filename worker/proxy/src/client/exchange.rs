@@ -220,6 +220,7 @@ impl Exchange {
         if self.report.outcome.cause != Some(Cause::ClientLeft) {
             self.report.outcome.status = status.as_u16();
         }
+        self.report.note_response();
         response.map(|source| Download::new(source, self.report, self.busy))
     }
 }

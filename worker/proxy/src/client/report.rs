@@ -16,6 +16,10 @@ impl Report {
     pub fn new(outcome: Outcome, route: Arc<Route>) -> Self {
         Self { outcome, route, began: Instant::now() }
     }
+
+    pub fn note_response(&mut self) {
+        self.outcome.latency = Some(self.began.elapsed());
+    }
 }
 
 impl Drop for Report {

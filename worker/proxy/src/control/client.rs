@@ -10,8 +10,8 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 use swarm_channel::{Connection, Frame, SocketDirectory};
-use swarm_http::RouteTable;
-use swarm_model::{KeyText, SiteName};
+use swarm_http::{RequestHistory, RouteTable};
+use swarm_model::{KeyText, ServiceId, SiteName};
 
 #[derive(Debug, thiserror::Error)]
 pub enum ControlError {
@@ -111,6 +111,17 @@ impl ProxyClient {
     pub async fn read_log(&mut self, query: LogQuery) -> Result<LogPage, ControlError> {
         match self.call(Request::ReadLog(query), Vec::new()).await? {
             (Response::Log(page), _) => Ok(page),
+            _ => Err(unexpected_response()),
+        }
+    }
+
+    /// See [`crate::Proxy::histories`].
+    pub async fn read_histories(
+        &mut self,
+        wanted: BTreeMap<String, ServiceId>,
+    ) -> Result<BTreeMap<String, RequestHistory>, ControlError> {
+        match self.call(Request::ReadHistories(wanted), Vec::new()).await? {
+            (Response::Histories(histories), _) => Ok(histories),
             _ => Err(unexpected_response()),
         }
     }

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
 use std::os::fd::OwnedFd;
-use swarm_http::RouteTable;
-use swarm_model::{KeyText, SiteName};
+use swarm_http::{RequestHistory, RouteTable};
+use swarm_model::{KeyText, ServiceId, SiteName};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
@@ -30,6 +30,7 @@ pub(super) enum Request {
     GetListeners,
     CountResponses,
     ReadLog(LogQuery),
+    ReadHistories(BTreeMap<String, ServiceId>),
     GetRecentResults,
     Ping,
     ListBusyTasks {
@@ -49,6 +50,7 @@ pub(super) enum Response {
     Listeners(Option<ProxySetup>),
     Counts(Vec<ResponseCount>),
     Log(LogPage),
+    Histories(BTreeMap<String, RequestHistory>),
     RecentResults(BTreeMap<String, RecentResults>),
     BusyTasks(BTreeSet<SocketAddrV4>),
     Failed(String),

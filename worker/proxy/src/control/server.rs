@@ -97,6 +97,7 @@ impl Server {
             Request::CountResponses => Response::Counts(self.proxy.responses()),
             Request::ListBusyTasks { readable } => Response::BusyTasks(self.proxy.busy_tasks(&readable)),
             Request::ReadLog(query) => Response::Log(self.proxy.read_log(&query)),
+            Request::ReadHistories(wanted) => Response::Histories(self.proxy.histories(&wanted)),
             Request::GetRecentResults => Response::RecentResults(self.proxy.recent_results()),
             Request::Ping => Response::Done,
             Request::Drain => {

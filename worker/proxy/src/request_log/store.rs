@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use swarm_http::{Cause, RouteEntry, RouteTable, TaskIdentity};
+use swarm_http::{Cause, RequestHistory, RouteEntry, RouteTable, TaskIdentity};
 use swarm_model::{HttpRoute, ServiceId};
+use swarm_os::now_ms;
 
 pub(super) const MAX_RING_RECORDS: usize = 1_000;
 /// All routes share this many records of failed requests, and as many of the others.
@@ -158,6 +159,8 @@ pub(super) struct Contents {
     results: Results,
     /// By status.
     counts: BTreeMap<u16, u64>,
+    /// Only of the current service.
+    history: RequestHistory,
 }
 
 pub struct RouteLog(pub(super) Mutex<Contents>);
@@ -173,6 +176,9 @@ impl RouteLog {
         let service = setup.table.owners.routes.get(&entry.route.name()).copied();
         let tasks = service.and_then(|service| setup.tasks.get(&service)).cloned().unwrap_or_default();
         let log = &mut *self.0.lock();
+        if log.ownership.service != service {
+            log.history = RequestHistory::new(now_ms());
+        }
         log.ownership.update(service, tasks);
         if log.route.as_ref() != Some(&entry.route) || log.results.targets != entry.targets {
             log.route = Some(entry.route.clone());
@@ -199,7 +205,11 @@ impl RouteLog {
         log.results.add(outcome, began, ended);
         let task = outcome.task.and_then(|address| log.ownership.task_at(address));
         let service = log.ownership.service_of(task.as_deref(), began);
-        let ring = if is_failed(status, cause) { &mut log.failed } else { &mut log.others };
+        let has_failed = is_failed(status, cause);
+        if service.is_some() && service == log.ownership.service {
+            log.history.record(now_ms(), outcome.latency.unwrap_or(duration), has_failed);
+        }
+        let ring = if has_failed { &mut log.failed } else { &mut log.others };
         let mut text = ring.keep_newest(log.capacity - 1).unwrap_or_default();
         text.set(outcome.method.as_str(), outcome.host().as_bytes(), outcome.path().as_bytes());
         ring.records.push_back(Record {
@@ -218,6 +228,12 @@ impl RouteLog {
     /// The number of requests with each status.
     pub fn counts(&self) -> BTreeMap<u16, u64> {
         self.0.lock().counts.clone()
+    }
+
+    /// `None` if the route belongs to another service.
+    pub fn history(&self, service: ServiceId) -> Option<RequestHistory> {
+        let log = self.0.lock();
+        (log.ownership.service == Some(service)).then(|| log.history.clone())
     }
 
     pub fn recent_results(&self) -> RecentResults {

@@ -182,3 +182,19 @@ fn results_are_those_of_the_current_tasks() {
     record(&routes, &earlier);
     assert!(routes.recent_results()["a.test"].error_ages_ms.is_empty());
 }
+
+#[test]
+fn history_counts_failures_and_does_not_pass_to_the_next_service() {
+    let routes = routes();
+    let counted = |owner: u8| {
+        let history = routes.histories(&[("a.test".to_owned(), service(owner))].into()).remove("a.test")?;
+        let requests = history.intervals.iter().flat_map(|interval| &interval.latencies).map(|one| one.1);
+        Some((requests.sum::<u32>(), history.intervals.iter().map(|interval| interval.errors).sum::<u32>()))
+    };
+    for status in [200, 404, 502] {
+        record(&routes, &outcome("a.test/", status, Some(1)));
+    }
+    assert_eq!((counted(1), counted(2)), (Some((3, 1)), None));
+    routes.replace(&table(2, 2));
+    assert_eq!((counted(1), counted(2)), (None, Some((0, 0))));
+}
