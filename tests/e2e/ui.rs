@@ -12,13 +12,13 @@ use swarm_tests::{Host, Setup, scenario};
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// A running `swarmctl ui`, and the stream that its page reads.
-struct Page {
+pub struct Page {
     command: Child,
     stream: BufReader<TcpStream>,
 }
 
 impl Page {
-    fn open(host: &Host, flags: &[&str]) -> Result<Self> {
+    pub fn open(host: &Host, flags: &[&str]) -> Result<Self> {
         let words: Vec<&str> = flags.iter().copied().chain(["ui"]).collect();
         let mut command = host.ctl_command(&words)?.stdout(Stdio::piped()).spawn()?;
         let printed = BufReader::new(command.stdout.take().context("no output")?).lines();
@@ -37,8 +37,8 @@ impl Page {
         Ok(Self { command, stream })
     }
 
-    /// Reads until a message has all of these parts.
-    fn waits_for(&mut self, parts: &[&str]) -> Result<()> {
+    /// Reads until a message has all of these parts, and returns it.
+    pub fn waits_for(&mut self, parts: &[&str]) -> Result<serde_json::Value> {
         let begun = Instant::now();
         let mut line = String::new();
         while !parts.iter().all(|part| line.contains(part)) {
@@ -48,7 +48,7 @@ impl Page {
                 self.stream.read_line(&mut line).with_context(|| format!("no message has {parts:?}"))?;
             ensure!(read > 0, "the stream ended before a message had {parts:?}");
         }
-        Ok(())
+        Ok(serde_json::from_str(line.trim_start_matches("data: "))?)
     }
 }
 

@@ -2,8 +2,13 @@
 //!
 //! The page of `swarmctl ui` gets everything once and then only changes. Its JSON has the names that `--format json` has elsewhere.
 
+use super::hosts::HostUsages;
+use super::sites::{SiteObject, SiteTraffic};
 use crate::render::event::EventObject;
+use crate::render::event_sentence::EventSentence;
+use crate::render::finding::all_clear;
 use crate::render::gates::is_canary;
+use crate::render::image::short_image;
 use crate::render::info::InfoObject;
 use crate::render::job::JobRow;
 use crate::render::network::NetworkObject;
@@ -58,6 +63,8 @@ pub struct Model {
     pub usage: BTreeMap<String, Usage>,
     /// By the name of a stack, oldest first.
     releases: BTreeMap<String, Vec<v1::Release>>,
+    site_traffic: SiteTraffic,
+    host_usages: HostUsages,
 }
 
 /// Bytes per second received and sent, by endpoint ID. Idle endpoints are omitted.
@@ -86,7 +93,7 @@ pub struct Patch {
     #[serde(skip_serializing_if = "Option::is_none")]
     services: Option<Vec<ServiceObject>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    events: Vec<EventObject>,
+    events: Vec<DescribedEvent>,
     /// The traffic of all endpoints, if it has changed.
     #[serde(skip_serializing_if = "Option::is_none")]
     traffic: Option<Traffic>,
@@ -95,6 +102,12 @@ pub struct Patch {
     /// The releases of all stacks, if one has changed.
     #[serde(skip_serializing_if = "Option::is_none")]
     releases: Option<BTreeMap<String, Vec<ReleaseRow>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    volumes: Option<Vec<VolumeRow>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    site_traffic: Option<SiteTraffic>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    host_usages: Option<HostUsages>,
 }
 
 fn is_false(value: &bool) -> bool {
@@ -108,6 +121,21 @@ struct ClusterObject {
     info: InfoObject,
     /// When the root CA expires; empty if its certificate cannot be read.
     root_expires_at: String,
+    /// Replaces an empty list of problems.
+    all_clear: String,
+    is_all_checked: bool,
+    /// How long the certificates of nodes are valid.
+    certificate_lifetime_ms: u64,
+    key_rotation_ms: Option<u64>,
+    sites: Vec<SiteObject>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct DescribedEvent {
+    #[serde(flatten)]
+    event: EventObject,
+    sentence: EventSentence,
 }
 
 #[derive(Serialize)]
@@ -137,7 +165,6 @@ struct ServiceObject {
     urls: Vec<String>,
     tasks: Vec<TaskRow>,
     job: Option<JobRow>,
-    volumes: Vec<VolumeRow>,
 }
 
 impl Model {
@@ -160,10 +187,13 @@ impl Model {
             networks: all(&self.networks, network_object),
             endpoints: all(&self.endpoints, endpoint_object),
             services: Some(self.service_objects()),
-            events: self.events.iter().cloned().map(EventObject::new).collect(),
+            events: self.events.iter().cloned().map(described_event).collect(),
             traffic: Some(self.traffic.clone()),
             usage: Some(self.usage.clone()),
             releases: Some(self.release_rows()),
+            volumes: Some(self.volume_rows()),
+            site_traffic: Some(self.site_traffic.clone()),
+            host_usages: Some(self.host_usages.clone()),
         }
     }
 
@@ -215,7 +245,19 @@ impl Model {
     pub fn set_volumes(&mut self, volumes: Vec<v1::Volume>) -> Option<Patch> {
         let changed = self.volumes != volumes;
         self.volumes = volumes;
-        changed.then(|| Patch { services: Some(self.service_objects()), ..Patch::default() })
+        changed.then(|| Patch { volumes: Some(self.volume_rows()), ..Patch::default() })
+    }
+
+    pub fn set_site_traffic(&mut self, traffic: SiteTraffic) -> Option<Patch> {
+        let changed = self.site_traffic != traffic;
+        self.site_traffic = traffic;
+        changed.then(|| Patch { site_traffic: Some(self.site_traffic.clone()), ..Patch::default() })
+    }
+
+    pub fn set_host_usages(&mut self, usages: HostUsages) -> Option<Patch> {
+        let changed = self.host_usages != usages;
+        self.host_usages = usages;
+        changed.then(|| Patch { host_usages: Some(self.host_usages.clone()), ..Patch::default() })
     }
 
     pub fn set_traffic(&mut self, traffic: Traffic) -> Option<Patch> {
@@ -237,6 +279,10 @@ impl Model {
         changed.then(|| Patch { releases: Some(self.release_rows()), ..Patch::default() })
     }
 
+    fn volume_rows(&self) -> Vec<VolumeRow> {
+        self.volumes.iter().cloned().map(VolumeRow::new).collect()
+    }
+
     fn release_rows(&self) -> BTreeMap<String, Vec<ReleaseRow>> {
         // The current time only gives a row its age, which the JSON leaves out.
         let row = |release: &v1::Release| ReleaseRow::new(release.clone(), 0);
@@ -252,7 +298,8 @@ impl Model {
         for task in self.tasks.values() {
             let host = self.nodes.get(&task.node).map_or(&task.node, |node| &node.hostname);
             let canary = gated.iter().any(|service| service.id == task.service && is_canary(service, task));
-            let row = TaskRow::new(task.clone(), host, now_ms).with_canary(canary);
+            let mut row = TaskRow::new(task.clone(), host, now_ms).with_canary(canary);
+            row.image = short_image(&row.image);
             tasks.entry(&task.service).or_default().push(row);
         }
         let mut services: Vec<ServiceObject> = Vec::new();
@@ -261,19 +308,9 @@ impl Model {
             own_tasks.sort_by(|a, b| natural(&a.name, &b.name));
             let job = service.job.is_some().then(|| JobRow::new(service, now_ms));
             let urls = service.urls.clone();
-            services.push(ServiceObject {
-                service: ServiceRow::new(service.clone()),
-                urls,
-                tasks: own_tasks,
-                volumes: self
-                    .volumes
-                    .iter()
-                    .filter(|volume| volume.service == service.name)
-                    .cloned()
-                    .map(VolumeRow::new)
-                    .collect(),
-                job,
-            });
+            let mut row = ServiceRow::new(service.clone());
+            row.image = short_image(&row.image);
+            services.push(ServiceObject { service: row, urls, tasks: own_tasks, job });
         }
         services.sort_by(|a, b| natural(&a.service.name, &b.service.name));
         services
@@ -282,7 +319,7 @@ impl Model {
     pub fn add_event(&mut self, event: v1::ClusterEvent) -> Patch {
         self.events.push_back(event.clone());
         self.drop_oldest_events();
-        Patch { events: vec![EventObject::new(event)], ..Patch::default() }
+        Patch { events: vec![described_event(event)], ..Patch::default() }
     }
 
     /// Adds the events that the model lacks. They may belong between known events, so the page gets the whole model.
@@ -351,10 +388,21 @@ fn all<T, V>(objects: &BTreeMap<String, T>, object: fn(&T) -> V) -> BTreeMap<Str
 fn cluster_object(cluster: &v1::GetClusterResponse) -> ClusterObject {
     let root =
         cluster.cluster.as_ref().and_then(|cluster| swarm_identity::root_until_ms(&cluster.root_ca_cert));
+    let settings = cluster.cluster.as_ref().and_then(|cluster| cluster.settings.as_ref());
     ClusterObject {
         info: InfoObject::of_cluster(cluster.clone()),
         root_expires_at: root.map(rfc3339).unwrap_or_default(),
+        all_clear: all_clear(cluster),
+        is_all_checked: cluster.lists_all_problems && cluster.unchecked.is_empty(),
+        certificate_lifetime_ms: settings.map_or(0, |settings| settings.cert_expiry_ms),
+        key_rotation_ms: settings.and_then(|settings| settings.key_rotation_ms),
+        sites: cluster.sites.iter().map(SiteObject::new).collect(),
     }
+}
+
+fn described_event(event: v1::ClusterEvent) -> DescribedEvent {
+    let event = EventObject::new(event);
+    DescribedEvent { sentence: EventSentence::of(&event), event }
 }
 
 /// The node without its endpoints, which the page has in a list of their own.
@@ -433,7 +481,7 @@ mod tests {
             assert_eq!(model.add_event(event).events.len(), 1);
         }
         let kept = model.snapshot().events;
-        assert_eq!((kept.len(), kept[0].id.as_str()), (KEPT_EVENTS, "1"));
+        assert_eq!((kept.len(), kept[0].event.id.as_str()), (KEPT_EVENTS, "1"));
     }
 
     fn event(kind: &str, at_ms: u64) -> v1::ClusterEvent {

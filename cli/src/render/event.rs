@@ -1,5 +1,6 @@
 //! The printed form of events.
 
+use super::event_sentence::EventSentence;
 use super::{Object, View, plain};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -31,10 +32,11 @@ impl EventObject {
         }
     }
 
-    /// The event's line without the date, for lists of today's events.
-    pub fn with_time_of_day(&self) -> String {
+    /// The event as a sentence after its time without the date, for lists of today's events.
+    pub fn sentence(&self) -> String {
         // These bytes are the `HH:MM:SS` of a time in RFC 3339.
-        self.line(self.time.get(11..19).unwrap_or(&self.time))
+        let time = self.time.get(11..19).unwrap_or(&self.time);
+        plain::line(&format!("{time} {}", EventSentence::of(self)))
     }
 
     fn line(&self, time: &str) -> String {

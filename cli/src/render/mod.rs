@@ -5,6 +5,7 @@ pub mod backup;
 pub mod board;
 pub mod context;
 pub mod event;
+pub mod event_sentence;
 pub mod finding;
 pub mod gates;
 pub mod image;

@@ -137,7 +137,7 @@ pub struct TaskRow {
     id: String,
     pub name: String,
     /// Empty if the manager is too old to send it.
-    image: String,
+    pub image: String,
     /// Empty while no node can run it.
     node: String,
     /// pending, starting, running, complete, failed or shutdown.

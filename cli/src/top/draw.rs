@@ -209,7 +209,7 @@ fn widths(columns: &[Column], total: u16) -> Vec<u16> {
 fn draw_events(frame: &mut Frame<'_>, events: &[EventObject], area: Rect) {
     let title = format!("{:<width$}", "EVENTS", width = usize::from(area.width));
     let title = Line::styled(title, Style::new().add_modifier(Modifier::UNDERLINED));
-    let line = |event: &EventObject| Line::raw(shortened(&event.with_time_of_day(), usize::from(area.width)));
+    let line = |event: &EventObject| Line::raw(shortened(&event.sentence(), usize::from(area.width)));
     let lines = events.iter().take(usize::from(area.height)).map(line);
     frame.render_widget(Text::from_iter([title].into_iter().chain(lines)), area);
 }

@@ -195,7 +195,7 @@ impl<'a> Item<'a> {
             Self::Network(network) => network.cells(),
             Self::Endpoint(endpoint) => endpoint.cells(),
             Self::Problem(problem) => vec![problem.severity.clone(), problem.what.clone()],
-            Self::Event(event) => vec![event.pretty().trim_end().to_owned()],
+            Self::Event(event) => vec![event.sentence()],
         }
     }
 
@@ -205,7 +205,7 @@ impl<'a> Item<'a> {
             Self::Node(_) | Self::Service(_) | Self::Network(_) => None,
             Self::Endpoint(endpoint) => Some(endpoint.details()),
             Self::Problem(problem) => Some(problem.pretty()),
-            Self::Event(event) => Some(event.pretty()),
+            Self::Event(event) => Some(format!("{}\n\n{}", event.sentence(), event.pretty())),
         }
     }
 
@@ -279,7 +279,7 @@ impl<'a> Item<'a> {
                 words.map(String::as_str).collect::<Vec<_>>().join(" ")
             }
             Self::Problem(problem) => problem.pretty(),
-            Self::Event(event) => event.pretty(),
+            Self::Event(event) => format!("{} {}", event.sentence(), event.pretty()),
         }
     }
 }

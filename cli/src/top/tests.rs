@@ -98,7 +98,7 @@ fn app(nodes: usize, networks: usize, endpoints: usize) -> App {
         }]);
     }
     for second in 1..=3 {
-        let attributes = [("node".to_owned(), "h1".to_owned())].into();
+        let attributes = [("node".to_owned(), "h1".to_owned()), ("network".into(), "shop".into())].into();
         model.add_event(v1::ClusterEvent {
             at_ms: EPOCH_MS + second * 1000,
             r#type: "endpoint".into(),
@@ -191,9 +191,9 @@ h1                ready   leader         0         2   3.0k      0      30     0
 
 
 EVENTS
-14:13:23 endpoint create (name=web3, node=h1)
-14:13:22 endpoint create (name=web2, node=h1)
-14:13:21 endpoint create (name=web1, node=h1)
+14:13:23 Endpoint web3 joined shop on h1.
+14:13:22 Endpoint web2 joined shop on h1.
+14:13:21 Endpoint web1 joined shop on h1.
 q quit  ? help  / filter  s sort  Enter open  Esc back  Tab next list
 ";
     assert_eq!(screen(&mut app(3, 2, 6), (80, 24), false), expected);

@@ -10,7 +10,10 @@ mod site;
 use crate::args::ui::UiArgs;
 use crate::client::Target;
 use crate::error::CliError;
-use crate::live::{Follower, INTERVAL, Model, Rates, SharedModel, Traffic, TrafficReader, poll_usage};
+use crate::live::{
+    Follower, INTERVAL, Model, Rates, SharedModel, Traffic, TrafficReader, poll_hosts, poll_site_traffic,
+    poll_usage,
+};
 use crate::stdio::print;
 use site::Site;
 use std::collections::BTreeSet;
@@ -33,6 +36,8 @@ pub async fn run(target: &Target, args: &UiArgs) -> Result<(), CliError> {
         never = site.serve() => match never {},
         never = poll_usage(&model, || model.has_subscribers()) => match never {},
         never = releases::poll_releases(&model) => match never {},
+        never = poll_site_traffic(&model) => match never {},
+        never = poll_hosts(&model) => match never {},
         never = read_traffic(&model) => match never {},
     }
 }

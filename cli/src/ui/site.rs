@@ -39,7 +39,7 @@ const MAX_REQUEST_BYTES: usize = 8192;
 const HTML: &str = "text/html; charset=utf-8";
 const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 /// Name, content type and content of each file.
-const FILES: [(&str, &str, &str); 11] = [
+const FILES: [(&str, &str, &str); 15] = [
     ("", HTML, include_str!("page/index.html")),
     ("style.css", "text/css; charset=utf-8", include_str!("page/style.css")),
     ("icon.svg", "image/svg+xml", include_str!("page/icon.svg")),
@@ -47,10 +47,14 @@ const FILES: [(&str, &str, &str); 11] = [
     ("cluster.js", JAVASCRIPT, include_str!("page/cluster.js")),
     ("details.js", JAVASCRIPT, include_str!("page/details.js")),
     ("dom.js", JAVASCRIPT, include_str!("page/dom.js")),
+    ("graph.js", JAVASCRIPT, include_str!("page/graph.js")),
     ("layout.js", JAVASCRIPT, include_str!("page/layout.js")),
     ("logs.js", JAVASCRIPT, include_str!("page/logs.js")),
     ("map.js", JAVASCRIPT, include_str!("page/map.js")),
+    ("overview.js", JAVASCRIPT, include_str!("page/overview.js")),
+    ("releases.js", JAVASCRIPT, include_str!("page/releases.js")),
     ("services.js", JAVASCRIPT, include_str!("page/services.js")),
+    ("sites.js", JAVASCRIPT, include_str!("page/sites.js")),
 ];
 const FORWARDING_PAGE: &str = "<!doctype html><meta http-equiv=refresh content='0; url=./'><link rel=icon href=icon.svg>\
                              <title>swarmctl</title><a href=./>Show the cluster</a>";

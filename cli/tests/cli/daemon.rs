@@ -1,6 +1,6 @@
 //! A fake daemon, which gives fixed responses or the same error to every request. It records the requests.
 
-use crate::{data, images, release_runs, releases, routes, service_data};
+use crate::{data, images, release_runs, releases, routes, service_data, ui_overview};
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
@@ -486,7 +486,10 @@ answers! {
         // Each request to a node counts as one more second of traffic. This request has been recorded already, so the first count is 1.
         let asked = daemon.asked().iter().filter(|asked| **asked == format!("{request:?}")).count();
         let traffic = data::traffic(&daemon.cluster(), &request.reference, asked as u64);
-        let kind = Some(v1::answer::Kind::Traffic(traffic));
+        let kind = Some(match request.question.and_then(|question| question.kind) {
+            Some(v1::question::Kind::MeasureHost(_)) => v1::answer::Kind::HostUsage(ui_overview::host_usage()),
+            _ => v1::answer::Kind::Traffic(traffic),
+        });
         control_answer(daemon, v1::AskNodeResponse { answer: Some(v1::Answer { kind, ..Default::default() }) })
     };
     get_cluster(GetClusterRequest) -> GetClusterResponse = |daemon, _| control_answer(daemon, daemon.cluster_once());
@@ -612,6 +615,8 @@ answers! {
         |daemon, _| control_answer(daemon, v1::ListRoutesResponse { routes: routes::listed() });
     check_routes(CheckRoutesRequest) -> CheckRoutesResponse = |daemon, _| control_answer(daemon, daemon.next_route_check());
     read_route_logs(ReadRouteLogsRequest) -> ReadRouteLogsResponse = |daemon, _| control_answer(daemon, routes::logged());
+    read_route_traffic(ReadRouteTrafficRequest) -> ReadRouteTrafficResponse =
+        |daemon, request| control_answer(daemon, ui_overview::traffic(&request));
     list_certificates(ListCertificatesRequest) -> ListCertificatesResponse = |daemon, _| {
         let certificates = routes::certificates(daemon.count_asked("RenewCertificateRequest") as u64);
         control_answer(daemon, v1::ListCertificatesResponse { certificates })

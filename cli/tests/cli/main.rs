@@ -21,3 +21,4 @@ mod streams;
 mod text;
 mod top;
 mod ui;
+mod ui_overview;

@@ -15,20 +15,20 @@ use tonic::Status;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 const EPOCH_MS: u64 = 1_790_000_000_000;
-/// The page shows the age of this time in days, whenever the test runs.
+/// The page shows the age of this time in years, whenever the test runs.
 const LONG_AGO_MS: u64 = 1_000_000_000_000;
-const HOSTILE: &str = "<img src=x onerror=alert(1)>";
+pub const HOSTILE: &str = "<img src=x onerror=alert(1)>";
 
 /// A running `swarmctl ui`.
-struct Page {
+pub struct Page {
     _process: Child,
     lines: Lines<BufReader<ChildStdout>>,
     /// The one-time URL.
-    address: String,
+    pub address: String,
 }
 
 impl Page {
-    async fn start(daemon: &Daemon) -> Self {
+    pub async fn start(daemon: &Daemon) -> Self {
         let mut process = daemon.command("ui").stdout(std::process::Stdio::piped()).spawn().unwrap();
         let lines = BufReader::new(process.stdout.take().unwrap()).lines();
         let mut page = Self { _process: process, lines, address: String::new() };
@@ -363,8 +363,10 @@ async fn page_works_in_a_browser() {
     browser.close().await;
 }
 
-/// The page opens on the services. The one that lacks a task comes first, and says why.
+/// The service that lacks a task comes first, and says why.
 async fn services(browser: &mut Browser) {
+    browser.until("!document.querySelector('#overview').hidden").await;
+    browser.value("document.querySelector('#services-title').click()").await;
     let cells = "[...document.querySelectorAll('#services:not([hidden]) .stack + .risk > *')]";
     browser
         .until(&format!(
@@ -376,9 +378,9 @@ async fn services(browser: &mut Browser) {
         .until("document.querySelector('#details').textContent.includes('non-zero exit (3): no licence')")
         .await;
     let task = "document.querySelector('#details .links li').innerText";
-    browser.until(&format!(r"/starting for \d+ d\s+shop.web:1.3/.test({task})")).await;
+    browser.until(&format!(r"/starting for \d+ years\s+shop.web:1.3/.test({task})")).await;
     let job = "document.querySelector('#services [href$=backup-id]').closest('tr').cells[1].innerText";
-    browser.until(&format!(r"/^succeeded \d+ d ago\s30 2 \* \* \* UTC$/.test({job})")).await;
+    browser.until(&format!(r"/^succeeded \d+ years ago\s30 2 \* \* \* UTC$/.test({job})")).await;
     browser.picture("service").await;
 }
 

@@ -8,6 +8,7 @@ mod logins;
 mod main_path;
 mod open_requests;
 mod request_log;
+mod traffic;
 mod updates;
 
 use crate::events::METRICS;

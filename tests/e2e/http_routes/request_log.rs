@@ -1,6 +1,6 @@
 //! `route logs` shows the requests of all edge nodes, and `doctor` finds a site that fails.
 
-mod slow {
+pub(super) mod slow {
     use crate::code;
     use crate::http_routes::{Cluster, Echo, SHOP, WEB};
     use anyhow::{Result, ensure};
@@ -10,12 +10,13 @@ mod slow {
     use swarm_tests::world::OUTSIDE;
     use swarm_tests::{Output, Setup, eventually, scenario, view};
 
-    const PLAIN: Echo<'static> = Echo { routes: "shop.example.test:8000/http", ..WEB };
+    pub(in crate::http_routes) const PLAIN: Echo<'static> =
+        Echo { routes: "shop.example.test:8000/http", ..WEB };
     /// `http-echo` closes the connection instead of reading such a long body.
-    const LONG_BODY: &str = "-d \"$(seq 3000)\"";
+    pub(in crate::http_routes) const LONG_BODY: &str = "-d \"$(seq 3000)\"";
 
     /// `rest`: the path, and further arguments of curl.
-    fn request(cluster: &Cluster<'_>, host: usize, rest: &str) -> Result<()> {
+    pub(in crate::http_routes) fn request(cluster: &Cluster<'_>, host: usize, rest: &str) -> Result<()> {
         let ip = &cluster.world.host(host).ip;
         let curl = format!("curl -sS --noproxy '*' --connect-to ::{ip}: http://{SHOP}{rest}");
         cluster.world.wire.sh(&curl)?.ok().map(drop)

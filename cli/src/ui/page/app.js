@@ -1,10 +1,11 @@
 // Connects the stream from `swarmctl ui`, the user's input and the parts of the page.
 
-import { Cluster, byName } from './cluster.js';
+import { Cluster, byName, userLabels } from './cluster.js';
 import { details, eventLine, problem, quorum } from './details.js';
 import { count, h, perSecond, plain, show } from './dom.js';
 import { LogPanel } from './logs.js';
 import { HostMap } from './map.js';
+import { overview } from './overview.js';
 import { serviceTable } from './services.js';
 
 // The limit applies to the events of endpoints and to the other events separately.
@@ -32,6 +33,8 @@ const map = new HostMap(find('#map'), title => {
 const chosen = () => location.hash.slice(1);
 
 function draw() {
+  // A cluster that is used only for its networks opens on the map.
+  view.tab ??= !cluster.services.size && cluster.endpoints.size ? 'topology' : 'overview';
   drawLink();
   drawVitals();
   drawProblems();
@@ -45,6 +48,7 @@ function drawLink() {
   const words = { live: 'live', slow: 'waiting for a response', stale: 'out of date', lost: 'not connected', ended: 'stopped' };
   find('#source').textContent = plain(cluster.source || 'Swarm');
   show(find('#link'), h('span', { class: State }, words[State]));
+  document.body.classList.toggle('past', !cluster.isCurrent);
   const trouble = {
     live: '',
     slow: '',
@@ -70,9 +74,11 @@ function drawVitals() {
   show(find('#vitals'),
     vital('Nodes', hosts),
     vital('Services', cluster.services.size),
-    vital('Networks', cluster.networks.size),
-    vital('Endpoints', cluster.endpoints.size),
-    vital('Traffic', perSecond(cluster.trafficWhere(() => true)[0])),
+    view.tab === 'topology' && [
+      vital('Networks', cluster.networks.size),
+      vital('Endpoints', cluster.endpoints.size),
+      vital('Traffic', perSecond(cluster.trafficWhere(() => true)[0])),
+    ],
     vital('Managers', `${info.ReachableManagers} of ${info.Managers}`, isLost && 'broken', quorum(info)),
     vital('Leader', info.Leader ? cluster.hostnameOf(info.Leader) : 'none', !info.Leader && 'broken'),
     vital('Survives the loss of', isLost ? 'none: no quorum' : count(info.Survives, 'manager'), isLost && 'broken'));
@@ -81,25 +87,27 @@ function drawVitals() {
 function drawProblems() {
   const { findings } = cluster;
   find('#problems').hidden = !findings.length;
+  const { AllClear, IsAllChecked } = cluster.info;
+  const allClear = cluster.isCurrent ? AllClear : 'The current problems are not known.';
+  show(find('#all-clear'), !findings.length && h('span', { class: cluster.isCurrent && IsAllChecked && 'up' }, allClear));
   find('#problems-title').textContent = count(findings.length, 'problem');
   show(find('#problems ul'), findings.map(finding => problem(cluster, finding)));
   document.title = plain(`${findings.length ? `(${findings.length}) ` : ''}${cluster.source || 'Swarm'}`);
 }
 
-// A cluster that is used only for its networks opens on the map.
 function drawTab() {
-  view.tab ??= cluster.services.size ? 'services' : 'topology';
   for (const button of tabs) {
     button.setAttribute('aria-pressed', String(button.value === view.tab));
     find(`#${button.value}`).hidden = button.value !== view.tab;
   }
-  if (view.tab === 'services') show(find('#services table'), serviceTable(cluster, view.search));
-  else drawMap();
+  if (view.tab === 'overview') show(find('#overview'), overview(cluster, view.search));
+  else if (view.tab === 'services') show(find('#services table'), serviceTable(cluster, view.search));
+  else if (view.tab) drawMap();
 }
 
 // Hosts can be grouped by each label that some of them have.
 function drawGroups() {
-  const keys = new Set([...cluster.nodes.values()].flatMap(node => Object.keys(node.Spec.Labels)));
+  const keys = new Set([...cluster.nodes.values()].flatMap(node => userLabels(node.Spec.Labels).map(([key]) => key)));
   const options = [['', 'automatic'], ['role', 'role'], ...[...keys].sort(byName).map(key => [`label ${key}`, `label ${key}`])];
   show(groupMenu, options.map(([value, name]) => h('option', { value }, name)));
   groupMenu.value = view.group;
@@ -115,6 +123,13 @@ function drawMap() {
 function drawDetails() {
   show(find('#details'), details(cluster, chosen()));
   drawLogs();
+}
+
+// On a narrow screen, the details are below everything else.
+function showChosen() {
+  drawTab();
+  drawDetails();
+  if (chosen()) find('#details').scrollIntoView({ block: 'nearest' });
 }
 
 function drawLogs() {
@@ -144,7 +159,8 @@ function connect() {
     stream.onmessage = ({ data }) => receive(JSON.parse(data));
     stream.onerror = () => {
       cluster.link = { State: 'ended' };
-      drawLink();
+      if (view.tab) draw();
+      else drawLink();
     };
   }
 }
@@ -167,15 +183,15 @@ function listen() {
   find('#search').addEventListener('submit', event => {
     event.preventDefault();
     if (view.tab === 'topology') map.focusFirst();
-    else /** @type {HTMLElement | null} */ (find('#services').querySelector('tr:not(.stack) a'))?.focus();
+    else /** @type {HTMLElement | null} */ (find(`#${view.tab}`).querySelector('li a, tr:not(.stack) a'))?.focus();
   });
-  for (const button of tabs) button.addEventListener('click', () => { view.tab = button.value; drawTab(); });
+  for (const button of tabs) button.addEventListener('click', () => { view.tab = button.value; draw(); });
   groupMenu.addEventListener('change', () => { view.group = groupMenu.value; drawMap(); });
   namesMenu.addEventListener('change', () => {
     view.names = { names: true, counts: false }[namesMenu.value] ?? null;
     drawMap();
   });
-  addEventListener('hashchange', () => { drawTab(); drawDetails(); });
+  addEventListener('hashchange', showChosen);
   new ResizeObserver(() => view.tab === 'topology' && drawMap()).observe(find('#map'));
   document.addEventListener('visibilitychange', () => { connect(); drawLogs(); });
   logs.box.addEventListener('toggle', drawLogs);

@@ -1,12 +1,21 @@
 // What the page knows of the cluster. `swarmctl` sends everything once, and then what has changed.
 
 const order = new Intl.Collator('en', { numeric: true });
+const STACK_LABEL = 'com.docker.stack.namespace';
+// swarmd and Docker keep their own settings in labels. Only the exceptions are written by users, and shown nowhere else.
+const INTERNAL_LABEL = /^(com\.docker\.|swarm\.(?!allow-from|keep-client-ip|prefer-local|socket|leave-volumes))/u;
 
 /** n2 comes before n10. @type {(a: string, b: string) => number} */
 export const byName = (a, b) => order.compare(a, b);
 
 /** @type {(node: ClusterNode) => string} */
 export const hostname = node => node.Description.Hostname;
+
+/** Empty without a stack. @type {(service: Service) => string} */
+export const stackOf = service => service.Labels[STACK_LABEL] ?? '';
+
+/** @type {(all: Record<string, string>) => [key: string, value: string][]} */
+export const userLabels = all => Object.entries(all).filter(([key]) => !INTERNAL_LABEL.test(key));
 
 export class Cluster {
   source = '';
@@ -30,6 +39,14 @@ export class Cluster {
   usage = {};
   /** By the name of a stack as a URL has it, oldest first. @type {Map<string, Release[]>} */
   releases = new Map();
+  /** @type {Volume[]} */
+  volumes = [];
+  /** By host and path. @type {Map<string, RouteTraffic>} */
+  routeTraffic = new Map();
+  /** Why requests are missing. @type {string[]} */
+  trafficWarnings = [];
+  /** @type {Record<string, HostUsage | undefined>} */
+  hostUsages = {};
 
   /** @type {(patch: Patch) => void} */
   apply(patch) {
@@ -44,7 +61,16 @@ export class Cluster {
     if (patch.Services) this.services = new Map(patch.Services.map(service => [service.ID, service]));
     this.traffic = patch.Traffic ?? this.traffic;
     this.usage = patch.Usage ?? this.usage;
+    this.volumes = patch.Volumes ?? this.volumes;
+    this.hostUsages = patch.HostUsages ?? this.hostUsages;
+    this.trafficWarnings = patch.SiteTraffic?.Warnings ?? this.trafficWarnings;
+    if (patch.SiteTraffic) this.routeTraffic = new Map(Object.entries(patch.SiteTraffic.Routes));
     if (patch.Releases) this.releases = new Map(Object.entries(patch.Releases).map(([stack, list]) => [encodeURIComponent(stack), list]));
+  }
+
+  /** False while the page may show a past state. Nothing is then called healthy. @returns {boolean} */
+  get isCurrent() {
+    return this.link.State === 'live';
   }
 
   /** What `swarmctl doctor` would say. Managers of an older release do not have it. @returns {Finding[]} */
@@ -61,6 +87,16 @@ export class Cluster {
   hostnameOf(id) {
     const node = this.nodes.get(id);
     return node ? hostname(node) : id;
+  }
+
+  /** @type {(name: string) => Service | undefined} */
+  serviceNamed(name) {
+    return [...this.services.values()].find(({ Name }) => Name === name);
+  }
+
+  /** One entry for each copy, although the slots on a node share it. @type {(wanted: (volume: Volume) => boolean) => Volume[]} */
+  volumesWhere(wanted) {
+    return [...new Map(this.volumes.filter(wanted).map(volume => [`${volume.Name} ${volume.NodeID}`, volume])).values()];
   }
 
   /** @type {(id: string) => string} */
@@ -99,6 +135,12 @@ function change(objects, changes = {}) {
 
 /** Normalizes case, surrounding whitespace and the encoding of accented letters. @type {(text: string) => string} */
 export const folded = text => String(text).trim().normalize('NFKC').toLowerCase();
+
+/** The items whose texts contain all words of the search. @type {<T>(items: T[], search: string, textsOf: (item: T) => string[]) => T[]} */
+export function matching(items, search, textsOf) {
+  const wanted = folded(search).split(/\s+/).filter(Boolean);
+  return items.filter(item => wanted.every(word => folded(textsOf(item).join('\n')).includes(word)));
+}
 
 /** @type {WeakMap<object, string>} */
 const texts = new WeakMap();

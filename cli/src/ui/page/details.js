@@ -1,15 +1,15 @@
-// Renders the side panel: the selected object or the cluster overview, and the problems and events.
+// Renders the side panel: the selected object or the quorum and the certificates, and the problems and events.
 
-import { byName, hostname } from './cluster.js';
-import { age, h, perSecond, siteLink, when } from './dom.js';
+import { byName, hostname, userLabels } from './cluster.js';
+import { age, ago, duration, h, perSecond, siteLink, when } from './dom.js';
+import { freeSpace } from './overview.js';
+import { releaseEntry } from './releases.js';
 import { cpu, lastRun, memory, progress, schedule } from './services.js';
+import { expiry } from './sites.js';
 
 const MAX_LISTED = 100;
 // Nodes that are named beside a problem.
 const MAX_HOSTS = 4;
-
-/** @type {(time: string) => HTMLElement} */
-const day = time => h('time', { datetime: time, title: time }, new Date(time).toLocaleDateString(undefined, { dateStyle: 'medium' }));
 
 /** Names and values. Empty values are left out. @type {(pairs: [string, Child][]) => HTMLElement | false} */
 function facts(pairs) {
@@ -20,7 +20,7 @@ function facts(pairs) {
 }
 
 /** @type {(all: Record<string, string>) => string[]} */
-const labels = all => Object.entries(all ?? {}).map(([key, value]) => value ? `${key}=${value}` : key);
+const labels = all => userLabels(all ?? {}).map(([key, value]) => value ? `${key}=${value}` : key);
 
 /** @type {(line: string) => HTMLElement} */
 const command = line => h('p', { class: 'command' }, h('code', {}, line), copier(line));
@@ -61,7 +61,7 @@ export function details(cluster, place) {
     || kind === 'service' && panel(cluster.services, serviceDetails)
     || kind === 'stack' && panel(cluster.releases, stackDetails);
   if (found) return found;
-  return place ? [heading(kind, 'is gone'), h('p', {}, 'It is no longer in the cluster.')] : overview(cluster);
+  return place ? [heading(kind, 'is gone'), h('p', {}, 'It is no longer in the cluster.')] : clusterDetails(cluster);
 }
 
 /** Empty if there is no traffic. @type {(rate: Rate) => string | false} */
@@ -69,6 +69,15 @@ const traffic = ([received, sent]) => received + sent > 0 && `${perSecond(receiv
 
 /** @type {(usage?: Usage) => [string, Child][]} */
 const usageFacts = usage => [['CPU of tasks', cpu(usage)], ['Memory of tasks', memory(usage)], ['Not measured', usage?.Error]];
+
+/** @type {(usage?: HostUsage) => [string, Child][]} */
+const capacityFacts = usage => usage ? [
+  ['Memory', usage.Memory && freeSpace(usage.Memory)],
+  ['Disks', Object.entries(usage.Disks).map(([directory, disk]) => `${directory}: ${freeSpace(disk)}`)],
+] : [];
+
+/** @type {(cluster: Cluster, wanted: (volume: Volume) => boolean) => string[]} */
+const volumes = (cluster, wanted) => cluster.volumesWhere(wanted).map(({ Name, Node, Status }) => `${Name} on ${Node}, ${Status}`);
 
 /** @type {(entry: [string, Endpoint], where?: string) => HTMLElement} */
 const endpointLink = ([id, { Name, Addresses }], where) => h('a', { href: `#endpoint/${id}` }, h('b', {}, Name),
@@ -86,11 +95,13 @@ function hostDetails(cluster, id, node) {
       ['Problems', problems.map(({ What }) => What)],
       ['State', Status.State],
       ['Message', Status.Message],
-      ['Since', when(Status.Since)],
+      ['Since', ago(Status.Since)],
       ['Role', Spec.Role],
       ['Manager', manager?.filter(Boolean).join(': ')],
       ['Availability', Spec.Availability],
       ['Address', Status.Addr],
+      ...capacityFacts(cluster.hostUsages[id]),
+      ['Volumes', volumes(cluster, ({ NodeID }) => NodeID === id)],
       ...usageFacts(cluster.usage[id]),
       ['Traffic', traffic(cluster.trafficWhere(({ NodeID }) => NodeID === id))],
       ['Data path', Status.DataPathAddr !== Status.Addr && Status.DataPathAddr],
@@ -99,7 +110,7 @@ function hostDetails(cluster, id, node) {
       ['Certificate', node.TLSStatus === 'Needs Rotation' ? 'issued by the old root CA, renewal pending' : 'issued by the current root CA'],
       ['Labels', labels(Spec.Labels)],
       ['Version', Description.Version],
-      ['Joined', when(node.CreatedAt)],
+      ['Joined', ago(node.CreatedAt)],
       ['ID', h('code', {}, id)],
     ]),
     command(`swarmctl node inspect --pretty ${id}`),
@@ -123,7 +134,7 @@ function networkDetails(cluster, id, network) {
       ['Virtual IPs', [...virtual].map(([alias, ip]) => `${alias} ${ip}`)],
       ['Options', labels(network.Options)],
       ['Labels', labels(network.Labels)],
-      ['Created', when(network.Created)],
+      ['Created', ago(network.Created)],
       ['ID', h('code', {}, id)],
     ]),
     command(`swarmctl network inspect -v ${id}`),
@@ -147,7 +158,7 @@ function endpointDetails(cluster, id, endpoint) {
       ['Virtual IPs', Object.entries(endpoint.VirtualAddresses).map(([alias, ip]) => `${alias} ${ip}`)],
       ['MAC', endpoint.MacAddress],
       ['Sandbox', h('code', {}, endpoint.SandboxID)],
-      ['Created', when(endpoint.CreatedAt)],
+      ['Created', ago(endpoint.CreatedAt)],
       ['ID', h('code', {}, id)],
     ]),
   ];
@@ -185,12 +196,12 @@ function serviceDetails(cluster, id, service) {
       ['Image', Image],
       ...usageFacts(cluster.usage[id]),
       ['Traffic', traffic(cluster.trafficWhere(({ SandboxID }) => own.has(SandboxID)))],
-      ['Last update', Update],
-      ['Gate', Gate ? `${Gate.Message} (${age(Gate.Since)})` : ''],
-      ['URLs', URLs.map(siteLink)],
+      ['Last update', Update.replace('_', ' ')],
+      ['Rollout', Gate ? `${Gate.Message} (${age(Gate.Since)})` : ''],
+      ['URLs', URLs.map(url => siteLink(url))],
       ['Published', Ports],
-      // The table shows the stack and the image.
-      ['Labels', labels(Labels).filter(label => !label.startsWith('com.docker.stack.'))],
+      ['Volumes', volumes(cluster, ({ Service }) => Service === Name)],
+      ['Labels', labels(Labels)],
       ['ID', h('code', {}, id)],
     ]),
     command(`swarmctl service logs --tail 100 ${Name}`),
@@ -198,17 +209,10 @@ function serviceDetails(cluster, id, service) {
   ];
 }
 
-/** @type {(release: Release) => Child} */
-const releaseEntry = release => [
-  h('p', {}, h('b', {}, `${release.Number} ${release.Result}`), release.RollbackTo && ` (rollback to ${release.RollbackTo})`),
-  h('small', {}, when(release.StartedAt), ' · ', release.User),
-  release.Message && h('p', {}, release.Message),
-  release.Reason && h('p', { class: 'warning' }, release.Reason),
-];
-
 /** @type {(cluster: Cluster, id: string, releases: Release[]) => Elements} */
 function stackDetails(_, id, releases) {
-  return [heading('Stack', decodeURIComponent(id)), list('Releases', releases.map(releaseEntry).reverse())];
+  const entries = releases.map(release => releaseEntry(release, `Release ${release.Number}`)).reverse();
+  return [heading('Stack', decodeURIComponent(id)), list('Releases', entries)];
 }
 
 /** @type {(cluster: Cluster, host: string, network: string) => Elements} */
@@ -233,8 +237,8 @@ function managerLink(id, node) {
 }
 
 /** @type {(cluster: Cluster) => Elements} */
-function overview(cluster) {
-  const { Cluster: info, RootExpiresAt } = cluster.info;
+function clusterDetails(cluster) {
+  const { Cluster: info, RootExpiresAt, CertificateLifetimeMs, KeyRotationMs, Sites = [] } = cluster.info;
   if (!info) return [];
   const managers = [...cluster.nodes].filter(([, node]) => node.ManagerStatus);
   managers.sort(([, a], [, b]) => byName(hostname(a), hostname(b)));
@@ -247,14 +251,22 @@ function overview(cluster) {
     h('ul', { class: 'links' }, managers.map(([id, node]) => h('li', {}, managerLink(id, node)))),
     h('h2', {}, 'Certificates'),
     facts([
-      ['Root CA', RootExpiresAt && h('span', {}, 'valid until ', day(RootExpiresAt))],
+      ['Sites', siteCertificates(Sites)],
+      ['Root CA', RootExpiresAt && expiry(RootExpiresAt)],
       ['Root rotation', rotation && `${rotation.Renewed} of ${rotation.Nodes} nodes have the new root`],
-      ['Nodes', waiting ? `${waiting} waiting for a certificate from the new root CA` : 'all have a certificate from the current root CA'],
-      ['Valid for', info.CertExpiry],
-      ['Key rotation', info.KeyRotation && `every ${info.KeyRotation}`],
+      ['Nodes', CertificateLifetimeMs && `issued for ${duration(CertificateLifetimeMs)}`],
+      ['Renewal', waiting && `${waiting} waiting for a certificate from the new root CA`],
+      ['Key rotation', KeyRotationMs && `every ${duration(KeyRotationMs)}`],
       ['Autolock', info.Autolock ? 'on' : 'off'],
     ]),
   ];
+}
+
+/** Names the one that expires first. @type {(sites: Site[]) => string} */
+function siteCertificates(sites) {
+  const [first, ...others] = [...new Set(sites.map(site => site.CertificateExpiresAt).filter(Boolean))].sort();
+  if (!first) return '';
+  return others.length ? `the first to expire is ${expiry(first)}` : expiry(first);
 }
 
 /** @type {(info: ClusterView) => string} */
@@ -272,7 +284,7 @@ export function problem(cluster, finding) {
   const hosts = cluster.concerned(finding).slice(0, MAX_HOSTS)
     .map(id => [h('a', { href: `#host/${id}` }, cluster.hostnameOf(id)), ' ']);
   return h('li', { class: Severity },
-    h('p', { class: 'where' }, hosts, Since && ['since ', when(Since)]),
+    h('p', { class: 'where' }, hosts, Since && `for ${age(Since)}`),
     h('p', {}, h('strong', {}, Severity === 'broken' ? 'Broken' : 'At risk'), ' ', What),
     Breaks && h('p', { class: 'breaks' }, 'Impact: ', Breaks),
     Cure && fix(Cure));
@@ -285,41 +297,11 @@ function fix(text) {
   return h('p', {}, 'Fix: ', parts);
 }
 
-/** @type {Record<string, ((attributes: Record<string, string>) => string) | undefined>} */
-const SENTENCES = {
-  'endpoint create': ({ network, node }) => `joined ${network} on ${node}`,
-  'endpoint remove': ({ network, node }) => `left ${network} on ${node}`,
-  'endpoint rename': ({ network, node }) => `is the new name of an endpoint of ${network} on ${node}`,
-  'network create': ({ subnets }) => `was created with ${subnets}`,
-  'network remove': () => 'was removed',
-  'node create': ({ role }) => `joined the cluster as a ${role}`,
-  'node update': attributes => changes(attributes).join(', '),
-  'node remove': () => 'was removed from the cluster',
-  'node trouble': ({ message }) => message,
-  'node trouble-over': () => 'has recovered',
-  'service create': () => 'was created',
-  'service update': attributes => changes(attributes).join(', ') || 'was updated',
-  'service remove': () => 'was removed',
-  'task fail': ({ node, reason, exitCode }) => `failed on ${node}: ${[reason, exitCode && `code ${exitCode}`].filter(Boolean).join(' ') || 'unknown reason'}`,
-  'task oom': ({ node }) => `ran out of memory on ${node}`,
-  'cluster leader': () => 'is the new leader',
-  'cluster no-leader': () => 'The cluster has no leader; no changes are possible',
-};
-
-/** Shows unknown events, too, with everything they say. @type {(event: ClusterEvent) => HTMLElement} */
-export function eventLine({ Time, Type, Action, ID, Name, Attributes }) {
-  const sentence = SENTENCES[`${Type} ${Action}`]?.(Attributes) ?? `${Type} ${Action}: ${changes(Attributes).join(', ')}`;
-  const isBad = Attributes['state.new'] === 'down' || ['trouble', 'no-leader', 'fail', 'oom'].includes(Action);
-  const place = { node: 'host', network: 'network', endpoint: 'endpoint', service: 'service' }[Type];
-  const name = place && Action !== 'remove' ? h('a', { href: `#${place}/${ID}` }, Name || ID) : Name && h('b', {}, Name);
-  return h('li', { class: isBad && 'broken', 'data-type': Type }, when(Time), h('span', {}, name, ' ', sentence));
-}
-
-/** `state.old` and `state.new` become `state ready → down`. @type {(attributes: Record<string, string>) => string[]} */
-function changes(attributes) {
-  return Object.entries(attributes).filter(([key]) => !key.endsWith('.old')).map(([key, value]) => {
-    const name = key.replace(/\.new$/, '');
-    const old = attributes[`${name}.old`];
-    return old === undefined ? `${name} ${value}` : `${name} ${old || 'none'} → ${value || 'none'}`;
-  });
+/** @type {(event: ClusterEvent) => HTMLElement} */
+export function eventLine({ Time, Type, Action, ID, Sentence: { Before, Name, After, IsProblem } }) {
+  const place = {
+    node: `host/${ID}`, network: `network/${ID}`, endpoint: `endpoint/${ID}`, service: `service/${ID}`, release: `stack/${encodeURIComponent(Name)}`,
+  }[Type];
+  const name = place && Action !== 'remove' ? h('a', { href: `#${place}` }, Name) : h('b', {}, Name);
+  return h('li', { class: IsProblem && 'broken', 'data-type': Type }, when(Time), h('span', {}, Before, Name && [' ', name], After && ` ${After}`));
 }

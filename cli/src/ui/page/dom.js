@@ -4,10 +4,11 @@
 // eslint-disable-next-line no-control-regex -- matching them is the purpose
 const CONTROL = /[\u0000-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/gu;
 
+const SVG = 'http://www.w3.org/2000/svg';
 const UNITS = ['B', 'kB', 'MB', 'GB', 'TB'];
 const BINARY_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
 /** @type {[unit: string, seconds: number][]} */
-const TIME_UNITS = [['d', 86400], ['h', 3600], ['min', 60]];
+const TIME_UNITS = [['year', 365 * 86400], ['day', 86400], ['hour', 3600], ['minute', 60]];
 
 /** @type {(text: unknown) => string} */
 export const plain = text => String(text).replace(CONTROL, c => `\\u{${c.charCodeAt(0).toString(16)}}`);
@@ -38,8 +39,13 @@ export function binarySize(bytes) {
  * An element with attributes and children. `null`, `undefined`, `false` and '' are left out.
  * @type {(tag: string, attributes?: Attributes, ...children: Child[]) => HTMLElement}
  */
-export function h(tag, attributes = {}, ...children) {
-  const element = document.createElement(tag);
+export const h = (tag, attributes = {}, ...children) => fill(document.createElement(tag), attributes, children);
+
+/** Like `h`, inside a graph. @type {(tag: string, attributes?: Attributes, ...children: Child[]) => Element} */
+export const svg = (tag, attributes = {}, ...children) => fill(document.createElementNS(SVG, tag), attributes, children);
+
+/** @type {<E extends Element>(element: E, attributes: Attributes, children: Child[]) => E} */
+function fill(element, attributes, children) {
   for (const [name, value] of Object.entries(attributes)) {
     if (value !== null && value !== undefined && value !== false) element.setAttribute(name, plain(value));
   }
@@ -47,11 +53,21 @@ export function h(tag, attributes = {}, ...children) {
   return element;
 }
 
+/** @type {(text: string) => HTMLElement} */
+export const code = text => h('code', {}, text);
+
+/** A part of the overview. @type {(id: string, header: [title: string, note?: Child], ...children: Child[]) => HTMLElement} */
+export const card = (id, [title, note], ...children) => h('section', { id, class: 'card' },
+  h('header', {}, h('h2', {}, title), note && h('small', {}, note)), children);
+
+/** Ends a list that lacks this many entries. @type {(number: number) => Child} */
+export const rest = number => number > 0 && h('p', { class: 'hint' }, `and ${number} more; use the search to find them`);
+
 /**
  * A link to a route, or plain text for a wildcard or another scheme. It sends no referrer, which would reveal this page's address.
- * @type {(url: string) => Child}
+ * @type {(url: string, text?: string) => Child}
  */
-export const siteLink = url => /^https?:\/\/[^*]+$/u.test(url) ? h('a', { href: url, target: '_blank', rel: 'noopener noreferrer' }, url) : url;
+export const siteLink = (url, text = url) => /^https?:\/\/[^*]+$/u.test(url) ? h('a', { href: url, target: '_blank', rel: 'noopener noreferrer' }, text) : text;
 
 /** @type {(time: string) => Child} */
 export const when = time => time && h('time', { datetime: time, title: time }, local(time));
@@ -63,12 +79,21 @@ function local(time) {
   return isToday ? date.toLocaleTimeString() : date.toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'short' });
 }
 
-/** The time since `time`, as in `5 min`. @type {(time: string) => string} */
-export function age(time) {
-  const seconds = Math.max(0, (Date.now() - Date.parse(time)) / 1000);
-  const [unit, length] = TIME_UNITS.find(([, length]) => seconds >= length) ?? ['s', 1];
-  return `${Math.floor(seconds / length)} ${unit}`;
+/** `5 minutes`. A unit is used from its double on, so 90 minutes stay minutes. @type {(ms: number) => string} */
+export function duration(ms) {
+  const seconds = Math.max(0, ms / 1000);
+  const [unit, length] = TIME_UNITS.find(([, length]) => seconds >= (length > 60 ? 2 * length : length)) ?? ['second', 1];
+  return count(Math.round(seconds / length), unit);
 }
+
+/** @type {(time: string) => string} */
+export const age = time => duration(Date.now() - Date.parse(time));
+
+/** @type {(time: string) => string} */
+export const until = time => duration(Date.parse(time) - Date.now());
+
+/** `5 minutes ago`, with the exact time on hover. @type {(time: string) => Child} */
+export const ago = time => time && h('time', { datetime: time, title: new Date(time).toLocaleString() }, `${age(time)} ago`);
 
 /** The checker cannot follow `flat(Infinity)` through a recursive type. @type {(children: Child[]) => Exclude<Child, Child[]>[]} */
 const flatten = children => children.flatMap(child => Array.isArray(child) ? flatten(child) : child);

@@ -1,16 +1,13 @@
 // Renders the table of stacks and their services, with CPU and memory usage.
 
-import { byName, folded, shortage } from './cluster.js';
+import { byName, matching, shortage, stackOf } from './cluster.js';
 import { age, binarySize, count, h, siteLink } from './dom.js';
 
-const STACK_LABEL = 'com.docker.stack.namespace';
 const COLUMNS = ['Service', 'Tasks', 'CPU', 'Memory', 'Nodes', 'Image and ports'];
 const MAX_HOSTS = 3;
 // In percent of a limit.
 const NEAR_LIMIT = 90;
 
-/** @type {(service: Service) => string} */
-const stackOf = service => service.Labels[STACK_LABEL] ?? '';
 /** @type {(service: Service) => string[]} */
 const hostsOf = service => [...new Set(service.Tasks.map(task => task.Node))].sort(byName);
 /** @type {(service: Service) => number} */
@@ -23,23 +20,20 @@ const isKnown = value => Number.isFinite(value);
  * @type {(cluster: Cluster, search: string) => Elements}
  */
 export function serviceTable(cluster, search) {
-  const words = folded(search).split(/\s+/).filter(Boolean);
-  const services = [...cluster.services.values()].filter(service => {
-    const text = folded([service.Name, service.ID, service.Image, stackOf(service), ...service.Ports, ...service.URLs,
-      ...hostsOf(service)].join('\n'));
-    return words.every(word => text.includes(word));
+  const services = matching([...cluster.services.values()], search, service => {
+    return [service.Name, service.ID, service.Image, stackOf(service), ...service.Ports, ...service.URLs, ...hostsOf(service)];
   });
   services.sort((a, b) => rank(a) - rank(b) || Number(!stackOf(a)) - Number(!stackOf(b)) || byName(a.Name, b.Name));
   /** @type {Map<string, Service[]>} */
   const stacks = new Map(services.map(service => [stackOf(service), []]));
   for (const service of services) stacks.get(stackOf(service))?.push(service);
-  const hint = words.length ? 'No service matches the search.' : 'No services yet. Deploy a stack with `swarmctl stack deploy`.';
+  const hint = search.trim() ? 'No service matches the search.' : 'No services yet. Deploy a stack with `swarmctl stack deploy`.';
   return [
     h('thead', {}, h('tr', {}, COLUMNS.map(title => h('th', { scope: 'col' }, title)))),
     [...stacks].map(([stack, members]) => h('tbody', {},
       h('tr', { class: 'stack' }, h('th', { scope: 'rowgroup', colspan: COLUMNS.length },
         stack || 'Without a stack', ' ', h('small', {}, count(members.length, 'service')), releaseLink(cluster, stack))),
-      members.map(service => row(service, cluster.usage[service.ID])))),
+      members.map(service => row(cluster, service)))),
     !services.length && h('tbody', {}, h('tr', {}, h('td', { colspan: COLUMNS.length }, hint))),
   ];
 }
@@ -51,8 +45,9 @@ function releaseLink(cluster, stack) {
   return latest && h('small', {}, ' · ', h('a', { href: `#stack/${id}`, title: latest.Reason || null }, `release ${latest.Number}: ${latest.Result}`));
 }
 
-/** @type {(service: Service, usage?: Usage) => HTMLElement} */
-function row(service, usage) {
+/** @type {(cluster: Cluster, service: Service) => HTMLElement} */
+function row(cluster, service) {
+  const usage = cluster.usage[service.ID];
   const { ID, Name, Mode, Running, Wanted, Image, Ports, URLs, Update, Gate, Job } = service;
   const href = `#service/${ID}`;
   const hosts = hostsOf(service);
@@ -66,13 +61,10 @@ function row(service, usage) {
     h('td', { class: 'number' }, cpu(usage) ?? '–', meter(cpuShare, 'CPU usage')),
     h('td', { class: 'number' }, memory(usage) ?? '–', meter(usage?.MemoryPercent, 'Highest memory usage of a task')),
     h('td', {}, hosts.length > MAX_HOSTS ? count(hosts.length, 'node') : hosts.join(', '),
-      service.Volumes.filter(isFirstOfCopy).map(backupState),
+      cluster.volumesWhere(({ Service }) => Service === Name).map(backupState),
       usage?.Error && h('small', { class: 'warning' }, usage.Error)),
     h('td', {}, Image, Ports.length > 0 && h('small', {}, Ports.join(', ')), URLs.map(url => h('small', {}, siteLink(url)))));
 }
-
-/** Slots on one node share a volume. @type {(volume: Volume, index: number, all: Volume[]) => boolean} */
-const isFirstOfCopy = ({ Name, Node }, index, all) => all.findIndex(other => other.Name === Name && other.Node === Node) === index;
 
 /** @type {(volume: Volume) => HTMLElement} */
 function backupState({ Name, Node, Backup: { Status, LastAt, Error } }) {

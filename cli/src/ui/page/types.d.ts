@@ -1,6 +1,6 @@
 // Declares the types that the JSDoc comments of the page use. Only the type checker reads this file; it is not served.
 
-// The JSON that `swarmctl` sends, with only the fields that the page uses. Comments name the Rust types in cli/src/live/model.rs and
+// The JSON that `swarmctl` sends, with only the fields that the page uses. Comments name the Rust types in cli/src/live and
 // cli/src/render. Times are in RFC 3339 format, and an unset string is empty.
 
 /** `Patch`: what has changed. In the maps, which are keyed by ID, `null` stands for a removed object. */
@@ -18,6 +18,9 @@ interface Patch {
   Usage?: Record<string, Usage | undefined>;
   /** By the name of a stack, oldest first. */
   Releases?: Record<string, Release[]>;
+  Volumes?: Volume[];
+  SiteTraffic?: { Routes: Record<string, RouteTraffic>; Warnings: string[] };
+  HostUsages?: Record<string, HostUsage | undefined>;
 }
 
 /** `Link`. The page sets `ended` itself when it loses the stream. */
@@ -30,6 +33,58 @@ interface Link {
 interface ClusterInfo {
   Cluster: ClusterView | null;
   RootExpiresAt: string;
+  AllClear: string;
+  IsAllChecked: boolean;
+  CertificateLifetimeMs: number;
+  KeyRotationMs: number | null;
+  /** Empty if the manager has an older release. */
+  Sites: Site[];
+}
+
+/** `SiteObject` */
+interface Site {
+  URL: string;
+  /** Its host and path. */
+  Route: string;
+  Service: string;
+  State: SiteState;
+  Reason: string;
+  CertificateExpiresAt: string;
+}
+
+type SiteState = 'up' | 'degraded' | 'down' | 'starting' | 'stopped' | 'unknown';
+
+/** `RouteTraffic` */
+interface RouteTraffic {
+  Intervals: RequestSummary[];
+  Recent: RequestSummary | null;
+}
+
+/** `RequestSummary` */
+interface RequestSummary {
+  StartMs: number;
+  DurationMs: number;
+  Requests: number;
+  Errors: number;
+  MedianUs: number | null;
+  P95Us: number | null;
+  IsPartial: boolean;
+}
+
+/** `HostUsage` */
+interface HostUsage {
+  CPUPercent: number | null;
+  CPUs: number;
+  Memory: Capacity | null;
+  /** By directory. */
+  Disks: Record<string, Capacity>;
+  Error: string;
+}
+
+/** `Capacity` */
+interface Capacity {
+  TotalBytes: number;
+  AvailableBytes: number;
 }
 
 /** `ClusterView` */
@@ -40,8 +95,8 @@ interface ClusterView {
   Leader: string;
   Warnings: string[];
   Findings: Finding[];
-  CertExpiry: string;
-  KeyRotation: string;
+  BackupRepository: string;
+  StateBackup: BackupState;
   Autolock: boolean;
   RootRotation: { Nodes: number; Renewed: number } | null;
 }
@@ -131,14 +186,23 @@ interface Service {
   Tasks: Task[];
   /** `null` if the service is not a job, or the manager has an older release. */
   Job: Job | null;
-  Volumes: Volume[];
 }
 
 /** `VolumeRow` */
 interface Volume {
   Name: string;
+  NodeID: string;
   Node: string;
-  Backup: { Status: string; LastAt: string; Error: string };
+  Service: string;
+  Status: string;
+  Backup: BackupState;
+}
+
+/** `BackupState` */
+interface BackupState {
+  Status: string;
+  LastAt: string;
+  Error: string;
 }
 
 /** `ReleaseRow` */
@@ -150,6 +214,8 @@ interface Release {
   Reason: string;
   Message: string;
   RollbackTo: number | null;
+  /** The lines of its plan. */
+  Changes: string[];
 }
 
 /** `JobRow` */
@@ -192,14 +258,13 @@ interface Task {
   Output: string;
 }
 
-/** `EventObject` */
+/** `DescribedEvent` */
 interface ClusterEvent {
   Time: string;
   Type: string;
   Action: string;
   ID: string;
-  Name: string;
-  Attributes: Record<string, string>;
+  Sentence: { Before: string; Name: string; After: string; IsProblem: boolean };
 }
 
 /** `Usage` */
@@ -234,6 +299,23 @@ interface View {
   /** The titles of the groups that the user has opened or closed. */
   toggled: Set<string>;
 }
+
+/** What one of a site's graphs shows. */
+interface Metric {
+  kind: string;
+  name: string;
+  value: (summary: RequestSummary) => number | null;
+  median?: Metric['value'];
+  format: (value: number) => string;
+  minTop: number;
+  cutsSpikes?: boolean;
+}
+
+type TimeSpan = { fromMs: number; untilMs: number };
+type Sample = TimeSpan & { value: number; isPartial: boolean; title: string };
+type GraphMark = { atMs: number; title: string };
+type GraphFrame = TimeSpan & { minTop: number; cutsSpikes?: boolean; marks: GraphMark[]; label: string };
+type Scale = { x: (ms: number) => number; y: (value: number) => number };
 
 /** The endpoints of one network on one host. */
 type Cell = { id: string; endpoint: Endpoint }[];
