@@ -10,6 +10,7 @@ mod open_requests;
 mod request_log;
 mod traffic;
 mod updates;
+mod views;
 
 use crate::events::METRICS;
 use crate::services::wait_for_engines;

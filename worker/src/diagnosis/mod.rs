@@ -2,6 +2,7 @@
 
 pub mod describe;
 pub mod figures;
+mod firewalls;
 pub mod health;
 mod host_usage;
 pub mod membership;

@@ -1,6 +1,7 @@
 //! Handles diagnostic requests about this node, from a manager or from the local socket.
 
 use super::describe::describe;
+use super::firewalls::read_firewalls;
 use super::host_usage::measure_host;
 use super::policy_counts::read_policy_counts;
 use super::trace::{self, TraceSearches};
@@ -76,6 +77,7 @@ impl Answerer {
         let (worker, searches) = (&*self.worker, &self.searches);
         match kind {
             question::Kind::Examine(_) => Ok(answer::Kind::Findings(examine(worker, within).await)),
+            question::Kind::ReadFirewalls(_) => Ok(answer::Kind::ActiveFirewalls(read_firewalls().await?)),
             question::Kind::Describe(v1::Describe {}) => {
                 Ok(answer::Kind::Description(describe(worker).await))
             }
