@@ -13,6 +13,7 @@
 //! - `cluster/`, `merge/`: the cluster's list of problems
 //! - `sites/`: routes and their certificates
 //! - `trace/`: the steps of `swarmctl trace`
+//! - `traffic.rs`: the request rates and latencies of routes
 #![no_std]
 
 extern crate alloc;
@@ -49,6 +50,7 @@ mod socket_mount;
 #[cfg(test)]
 mod tests;
 pub mod trace;
+pub mod traffic;
 mod tunnel_codes;
 pub mod tunnels;
 mod two_managers;

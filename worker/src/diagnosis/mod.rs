@@ -4,6 +4,7 @@ pub mod describe;
 pub mod figures;
 mod firewalls;
 pub mod health;
+mod host_usage;
 pub mod membership;
 pub mod misconfigurations;
 mod policy_counts;

@@ -2,6 +2,7 @@
 
 use super::describe::describe;
 use super::firewalls::read_firewalls;
+use super::host_usage::measure_host;
 use super::policy_counts::read_policy_counts;
 use super::trace::{self, TraceSearches};
 use super::traffic::read_traffic;
@@ -75,17 +76,8 @@ impl Answerer {
     async fn answer_kind(&self, kind: question::Kind, within: Duration) -> Result<answer::Kind, Status> {
         let (worker, searches) = (&*self.worker, &self.searches);
         match kind {
-            question::Kind::Examine(v1::Examine {}) => {
-                let (Examination { mut findings, unfinished }, kept_volumes) =
-                    tokio::join!(worker.health.examine(within), service_tasks::kept_volumes(worker, within));
-                let now_ms = now_ms();
-                let missing = unfinished.into_iter().map(|area| unfinished_check(&worker.health.node, area));
-                findings.extend(missing.map(|finding| Finding { since_ms: now_ms, ..finding }));
-                Ok(answer::Kind::Findings(v1::Findings { kept_volumes, ..v1::Findings::new(&findings) }))
-            }
-            question::Kind::ReadFirewalls(v1::ReadFirewalls {}) => {
-                Ok(answer::Kind::ActiveFirewalls(read_firewalls().await?))
-            }
+            question::Kind::Examine(_) => Ok(answer::Kind::Findings(examine(worker, within).await)),
+            question::Kind::ReadFirewalls(_) => Ok(answer::Kind::ActiveFirewalls(read_firewalls().await?)),
             question::Kind::Describe(v1::Describe {}) => {
                 Ok(answer::Kind::Description(describe(worker).await))
             }
@@ -101,6 +93,10 @@ impl Answerer {
             question::Kind::ReadEdgeLog(request) => {
                 Ok(answer::Kind::EdgeLog(edge::read_request_log(worker, request, within).await?))
             }
+            question::Kind::ReadEdgeTraffic(request) => {
+                Ok(answer::Kind::EdgeTraffic(edge::read_route_traffic(worker, request, within).await?))
+            }
+            question::Kind::MeasureHost(_) => Ok(answer::Kind::HostUsage(measure_host(worker, within).await)),
             question::Kind::ReadLog(request) => {
                 Ok(answer::Kind::LogPiece(service_tasks::read_log(worker, &request, within).await?))
             }
@@ -133,4 +129,13 @@ impl Answerer {
             }
         }
     }
+}
+
+async fn examine(worker: &WorkerContext, within: Duration) -> v1::Findings {
+    let (Examination { mut findings, unfinished }, kept_volumes) =
+        tokio::join!(worker.health.examine(within), service_tasks::kept_volumes(worker, within));
+    let now_ms = now_ms();
+    let missing = unfinished.into_iter().map(|area| unfinished_check(&worker.health.node, area));
+    findings.extend(missing.map(|finding| Finding { since_ms: now_ms, ..finding }));
+    v1::Findings { kept_volumes, ..v1::Findings::new(&findings) }
 }
