@@ -79,7 +79,7 @@ fn spec_from(args: &CreateArgs) -> Result<ServiceSpec, CliError> {
     spec.mode = mode(args)?.into();
     flags::set(&mut spec, &args.settings)
         .map_err(|reason| CliError::Usage(format!("the service {reason}")))?;
-    flags::add(&mut spec, &args.additions);
+    flags::add(&mut spec, &args.additions)?;
     let container = &mut spec.task.container;
     (container.image, container.args) = match args.image_and_command.as_slice() {
         [image, dashes, command @ ..] if dashes == "--" => (image.trim().to_owned(), command.to_vec()),
@@ -175,6 +175,20 @@ mod tests {
         assert_eq!(spec(&line).unwrap()["TaskTemplate"]["ContainerSpec"]["Env"], json!(["A=\"1\"", "B=3"]));
         std::fs::write(&file, "A=1\nmy password\n").unwrap();
         assert!(spec(&line).unwrap_err().to_string().ends_with(":2: expected NAME=VALUE"));
+    }
+
+    #[test]
+    fn port_or_mount_target_cannot_be_given_twice() {
+        for (flags, key) in [
+            ("-p 80:1 -p 80:2", "port 80/tcp"),
+            ("--mount source=a,target=/d --mount source=b,target=/d/", "mount target /d"),
+        ] {
+            assert_eq!(
+                spec(&format!("{flags} app")).unwrap_err().to_string(),
+                format!("{key} is given more than once")
+            );
+        }
+        assert!(spec("-p 80:1 -p 80:1/udp app").is_ok());
     }
 
     #[test]

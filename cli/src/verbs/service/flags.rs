@@ -6,13 +6,17 @@ use crate::args::service_flags::{
     UpdateFlags,
 };
 use crate::args::spec_values::extra_host;
+use crate::error::CliError;
+use std::collections::BTreeSet;
 use swarm_model::Labels;
 use swarm_spec::{
-    ContainerSpec, Driver, GenericResource, Healthcheck, Port, RestartPolicy, ServiceSpec, TaskTemplate,
-    UpdateConfig, capability_name,
+    ContainerSpec, Driver, GenericResource, Healthcheck, Mount, Port, RestartPolicy, ServiceSpec,
+    TaskTemplate, UpdateConfig, capability_name,
 };
 
 const NO_HEALTH_CHECK: &str = "NONE";
+/// `RESET`, as [`capability_name`] returns it.
+const RESET_CAPABILITIES: &str = "CAP_RESET";
 
 /// The error text is printed after "service NAME".
 pub fn set(spec: &mut ServiceSpec, settings: &Settings) -> Result<(), &'static str> {
@@ -51,15 +55,35 @@ fn set_container(container: &mut ContainerSpec, flags: &ContainerFlags) {
     put(&mut container.tty, flags.tty);
     put(&mut container.stop_signal, flags.stop_signal.clone());
     put(&mut container.stop_grace_period, flags.stop_grace_period.map(Some));
-    move_capabilities(&flags.cap_drop, &mut container.capability_add, &mut container.capability_drop);
-    move_capabilities(&flags.cap_add, &mut container.capability_drop, &mut container.capability_add);
+    set_capabilities(container, flags);
 }
 
-fn move_capabilities(given: &[String], from: &mut Vec<String>, to: &mut Vec<String>) {
-    for name in given.iter().map(|name| capability_name(name)) {
-        from.retain(|other| capability_name(other) != name);
-        upsert(to, &[name], |a, b| capability_name(a) == *b);
-        to.sort();
+/// As in Docker, a flag first undoes an earlier opposite one, and `--cap-add` wins if both name a capability.
+fn set_capabilities(container: &mut ContainerSpec, flags: &ContainerFlags) {
+    let names = |given: &[String]| BTreeSet::from_iter(given.iter().map(|name| capability_name(name)));
+    let mut added = names(&flags.cap_add);
+    let mut dropped = names(&flags.cap_drop);
+    if added.remove(RESET_CAPABILITIES) {
+        container.capability_add.clear();
+    }
+    if dropped.remove(RESET_CAPABILITIES) {
+        container.capability_drop.clear();
+    }
+    for name in dropped.difference(&added) {
+        undo_or_add(name, &mut container.capability_add, &mut container.capability_drop);
+    }
+    for name in &added {
+        undo_or_add(name, &mut container.capability_drop, &mut container.capability_add);
+    }
+}
+
+fn undo_or_add(name: &str, opposite: &mut Vec<String>, own: &mut Vec<String>) {
+    let is_it = |other: &String| capability_name(other) == name;
+    if opposite.iter().any(is_it) {
+        opposite.retain(|other| !is_it(other));
+    } else if !own.iter().any(is_it) {
+        own.push(name.to_owned());
+        own.sort();
     }
 }
 
@@ -146,23 +170,50 @@ pub fn upsert<T: Clone>(list: &mut Vec<T>, items: &[T], has_same_key: impl Fn(&T
     }
 }
 
+/// Like [`upsert`], but rejects different items with the same key, of which only the last would count. `key` names it.
+pub fn upsert_distinct<T: Clone + PartialEq>(
+    list: &mut Vec<T>,
+    items: &[T],
+    has_same_key: impl Fn(&T, &T) -> bool,
+    key: impl Fn(&T) -> String,
+) -> Result<(), CliError> {
+    let has_rival = |item: &&T| items.iter().any(|other| other != *item && has_same_key(other, item));
+    if let Some(item) = items.iter().find(has_rival) {
+        return Err(CliError::Usage(format!("{} is given more than once", key(item))));
+    }
+    upsert(list, items, has_same_key);
+    Ok(())
+}
+
 /// Networks, secrets and configs are left to [`super::references`].
-pub fn add(spec: &mut ServiceSpec, additions: &Additions) {
+pub fn add(spec: &mut ServiceSpec, additions: &Additions) -> Result<(), CliError> {
     spec.labels.extend(additions.labels.iter().cloned());
-    upsert(&mut spec.endpoint.ports, &additions.ports.concat(), is_same_port);
+    upsert_distinct(&mut spec.endpoint.ports, &additions.ports.concat(), is_same_port, port_key)?;
     let TaskTemplate { container, placement, resources, .. } = &mut spec.task;
     upsert(&mut placement.constraints, &additions.constraints, |a, b| is_same_constraint(a, b));
     upsert(&mut placement.preferences, &additions.preferences, PartialEq::eq);
     upsert(&mut resources.reservations.generic, &additions.generic_resources, |a, b| kind(a) == kind(b));
     container.labels.extend(additions.container_labels.iter().cloned());
     container.sysctls.extend(additions.sysctls.iter().cloned());
-    upsert(&mut container.mounts, &additions.mounts, |a, b| is_same_path(&a.target, &b.target));
+    let mount_key = |mount: &Mount| format!("mount target {}", mount.target);
+    upsert_distinct(
+        &mut container.mounts,
+        &additions.mounts,
+        |a, b| is_same_path(&a.target, &b.target),
+        mount_key,
+    )?;
     upsert(&mut container.ulimits, &additions.ulimits, |a, b| a.name == b.name);
     upsert(&mut container.hosts, &additions.extra_hosts, PartialEq::eq);
     upsert(&mut container.groups, &additions.groups, PartialEq::eq);
     upsert(&mut container.dns.nameservers, &additions.name_servers, PartialEq::eq);
     upsert(&mut container.dns.search, &additions.dns_search, PartialEq::eq);
     upsert(&mut container.dns.options, &additions.dns_options, PartialEq::eq);
+    Ok(())
+}
+
+fn port_key(port: &Port) -> String {
+    let number = if port.published == 0 { port.target } else { port.published };
+    format!("port {number}/{}", port.protocol.as_str())
 }
 
 fn is_same_port(a: &Port, b: &Port) -> bool {

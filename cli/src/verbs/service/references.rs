@@ -1,6 +1,6 @@
 //! Adds and removes the networks, secrets and configs that flags name. A spec refers to them by their IDs.
 
-use super::flags::{Unmatched, upsert};
+use super::flags::{Unmatched, upsert, upsert_distinct};
 use crate::args::service_flags::{Additions, Removals};
 use crate::args::spec_values::FileUse;
 use crate::client::Client;
@@ -69,34 +69,29 @@ impl References {
         for attachment in &additions.networks {
             let attachment =
                 NetworkAttachment { target: self.network(&attachment.target)?, ..attachment.clone() };
-            upsert(networks(spec), &[attachment], |a, b| a.target == b.target);
+            attach(networks(spec), attachment);
         }
         let container = &mut spec.task.container;
+        let mut secrets = Vec::new();
         for given in &additions.secrets {
             let found = find(&self.secrets, &given.source)
                 .ok_or_else(|| not_found("secret", &given.source, list_help::SECRETS))?;
             let Named { id, name } = found;
-            let used = SecretReference {
-                id: id.clone(),
-                name: name.clone(),
-                file: target(given, found),
-                ..Default::default()
-            };
-            upsert(&mut container.secrets, &[used], |a, b| a.file.name == b.file.name);
+            let file = target(given, found);
+            secrets.push(SecretReference { id: id.clone(), name: name.clone(), file, ..Default::default() });
         }
+        let key = |used: &SecretReference| format!("secret target {}", used.file.name);
+        upsert_distinct(&mut container.secrets, &secrets, |a, b| a.file.name == b.file.name, key)?;
+        let mut configs = Vec::new();
         for given in &additions.configs {
             let found = find(&self.configs, &given.source)
                 .ok_or_else(|| not_found("config", &given.source, list_help::CONFIGS))?;
             let Named { id, name } = found;
-            let used = ConfigReference {
-                id: id.clone(),
-                name: name.clone(),
-                file: target(given, found),
-                ..Default::default()
-            };
-            upsert(&mut container.configs, &[used], |a, b| a.file.name == b.file.name);
+            let file = target(given, found);
+            configs.push(ConfigReference { id: id.clone(), name: name.clone(), file, ..Default::default() });
         }
-        Ok(())
+        let key = |used: &ConfigReference| format!("config target {}", used.file.name);
+        upsert_distinct(&mut container.configs, &configs, |a, b| a.file.name == b.file.name, key)
     }
 
     fn network(&self, given: &str) -> Result<String, CliError> {
@@ -113,6 +108,17 @@ async fn read_files(client: &Client, kind: SecretOrConfigKind) -> Result<Vec<Nam
     let list = |request| async move { client.control().list_files(request).await };
     let files = client.read(request, list).await?.files;
     Ok(files.into_iter().map(|file| Named { id: file.id, name: file.name }).collect())
+}
+
+/// A network that is attached already keeps its aliases, because the other services of a stack use one of them.
+fn attach(attachments: &mut Vec<NetworkAttachment>, added: NetworkAttachment) {
+    match attachments.iter_mut().find(|old| old.target == added.target) {
+        Some(old) => {
+            upsert(&mut old.aliases, &added.aliases, PartialEq::eq);
+            old.driver_opts.extend(added.driver_opts);
+        }
+        None => attachments.push(added),
+    }
 }
 
 /// The list that the spec uses.

@@ -95,7 +95,7 @@ fn change(
         .map_err(|reason| CliError::Failed(format!("service \"{name}\" {reason}")))?;
     let mut unmatched = flags::remove(spec, &args.removals);
     references.remove(spec, &args.removals, &mut unmatched);
-    flags::add(spec, &args.additions);
+    flags::add(spec, &args.additions)?;
     references.add(spec, &args.additions)?;
     if args.force {
         spec.task.force_update = spec.task.force_update.wrapping_add(1);
@@ -195,6 +195,29 @@ mod tests {
         let job = json!({ "Mode": { "ReplicatedJob": { "TotalCompletions": 1 } }, "TaskTemplate": task });
         assert_eq!(changed(&job, "--replicas 3").unwrap().0["Mode"]["ReplicatedJob"]["TotalCompletions"], 3);
         assert!(changed(&before, "--rollback --limit-cpu 1").is_err());
+    }
+
+    #[test]
+    fn capability_flag_first_undoes_the_opposite_one() {
+        let container = json!({ "CapabilityAdd": ["CAP_NET_ADMIN"], "CapabilityDrop": ["CAP_CHOWN"] });
+        let before = json!({ "TaskTemplate": { "ContainerSpec": container } });
+        for (flags, added, dropped) in [
+            ("--cap-drop net_admin --cap-add chown", json!([]), json!([])),
+            ("--cap-add RESET --cap-add kill --cap-drop kill", json!(["CAP_KILL"]), json!(["CAP_CHOWN"])),
+        ] {
+            let expected = json!({ "CapabilityAdd": added, "CapabilityDrop": dropped });
+            assert_eq!(changed(&before, flags).unwrap().0["TaskTemplate"]["ContainerSpec"], expected);
+        }
+    }
+
+    #[test]
+    fn network_that_is_added_again_keeps_its_aliases() {
+        let before = json!({ "TaskTemplate": { "Networks": [{ "Target": "bridge", "Aliases": ["db"] }] } });
+        let (after, _) = changed(&before, "--network-add bridge --network-add name=bridge,alias=pg").unwrap();
+        assert_eq!(
+            after["TaskTemplate"]["Networks"],
+            json!([{ "Target": "bridge", "Aliases": ["db", "pg"] }])
+        );
     }
 
     #[test]

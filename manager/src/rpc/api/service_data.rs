@@ -1,9 +1,9 @@
-//! Checks the data of a service that returns to an earlier state without a deploy. `swarm_services::Revival` decides.
+//! Checks the data of a service that gets other mounts, or returns to an earlier state, without a deploy. `swarm_services::Revival` decides.
 
 use swarm_model::{Service, ServiceMode, StoredSpec};
 use swarm_planner::revival;
 use swarm_proto::v1;
-use swarm_services::LeftBehind;
+use swarm_services::{LeftBehind, parse_stored};
 use swarm_state::State;
 use tonic::Status;
 
@@ -17,8 +17,10 @@ pub fn check_data(
     params: &v1::UpdateServiceRequest,
 ) -> Result<Vec<String>, Status> {
     let is_started = before.spec.mode == STOPPED && after.mode != STOPPED;
+    let mounts = |spec: &StoredSpec| parse_stored(spec).task.container.mounts;
+    let is_remounted = || params.release.is_none() && mounts(&before.spec) != mounts(after);
     // The plan of a deploy has compared the whole stack.
-    if params.is_redeploy || !(params.rollback || is_started) {
+    if params.is_redeploy || !(params.rollback || is_started || is_remounted()) {
         return Ok(Vec::new());
     }
     let revival = revival(state, before, after, params.rollback);
