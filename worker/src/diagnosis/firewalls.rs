@@ -17,6 +17,9 @@ fn active_firewalls() -> Result<v1::ActiveFirewalls, Status> {
     }
     let chains =
         swarm_kernel::list_rules(&["list", "chains"]).map_err(|e| Status::internal(e.to_string()))?;
-    let names = Chains::read(&chains).firewalls().iter().map(|firewall| firewall.name().to_owned()).collect();
+    let firewalls = Chains::read(&chains).firewalls();
+    let firewalls =
+        firewalls.ok_or_else(|| Status::failed_precondition("the host has an unknown nftables table"))?;
+    let names = firewalls.iter().map(|firewall| firewall.name().to_owned()).collect();
     Ok(v1::ActiveFirewalls { names })
 }

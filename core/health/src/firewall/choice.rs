@@ -86,7 +86,7 @@ impl<'a> Offer<'a> {
         }
         let is_volatile = active.contains(&Firewall::Iptables) || active.contains(&Firewall::Nftables);
         let reminder = if is_volatile { "; save the rule so that it survives a reboot" } else { "" };
-        (!chosen.is_empty()).then(|| chosen.join(", or ") + reminder)
+        (!chosen.is_empty()).then(|| chosen.join(", and ") + reminder)
     }
 }
 
@@ -151,7 +151,7 @@ mod tests {
     #[test]
     fn ports_of_routes_open_in_the_firewalls_of_all_hosts() {
         let fix = chosen(&open_to_everybody(&[80, 443], addr(1)), &[(1, &[Ufw]), (2, &[Nftables])]);
-        let labels = ["(ufw), or `nft", "(nftables)", "(iptables)", "(firewalld)"];
+        let labels = ["(ufw), and `nft", "(nftables)", "(iptables)", "(firewalld)"];
         assert_eq!(labels.map(|label| fix.matches(label).count()), [2, 2, 0, 0], "{fix}");
     }
 

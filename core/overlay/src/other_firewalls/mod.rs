@@ -201,20 +201,24 @@ impl Chains {
     }
 
     /// The firewalls that filter the host's own packets. ufw writes its rules with iptables, so it counts instead of that.
-    pub fn firewalls(&self) -> BTreeSet<Firewall> {
-        self.host_filters.iter().filter_map(|(table, _)| self.firewall_of(table)).collect()
+    ///
+    /// `None` if a table that we do not know may be the firewall. Beside ufw or firewalld, it is a program like fail2ban.
+    pub fn firewalls(&self) -> Option<BTreeSet<Firewall>> {
+        let tables =
+            self.host_filters.iter().map(|(table, _)| table.as_str()).filter(|table| may_be_firewall(table));
+        let found: BTreeSet<Option<Firewall>> = tables.map(|table| self.firewall_of(table)).collect();
+        let is_managed = found.contains(&Some(Firewall::Ufw)) || found.contains(&Some(Firewall::Firewalld));
+        (is_managed || !found.contains(&None)).then(|| found.into_iter().flatten().collect())
     }
 
     fn firewall_of(&self, table: &str) -> Option<Firewall> {
         match table.split_once(' ')? {
-            (_, name) if name.starts_with(TABLE) || name.starts_with("docker") => None,
             (_, name) if name.starts_with("firewalld") => Some(Firewall::Firewalld),
             // This chain exists only while ufw is active.
             ("ip" | "ip6", "filter") if self.has("ip filter", "ufw-user-input") => Some(Firewall::Ufw),
             ("ip" | "ip6", "filter") => Some(Firewall::Iptables),
-            // Docker has rules in such tables of iptables.
-            ("ip" | "ip6", "raw" | "mangle" | "security") => None,
-            _ => Some(Firewall::Nftables),
+            ("inet", "filter") => Some(Firewall::Nftables),
+            _ => None,
         }
     }
 
@@ -225,6 +229,14 @@ impl Chains {
             .map(|(table, _)| table.as_str())
             .filter(|table| is_foreign_ipv4(table))
             .collect()
+    }
+}
+
+fn may_be_firewall(table: &str) -> bool {
+    match table.split_once(' ') {
+        // Docker has rules in such tables of iptables.
+        Some(("ip" | "ip6", "raw" | "mangle" | "security")) | None => false,
+        Some((_, name)) => !name.starts_with(TABLE) && !name.starts_with("docker"),
     }
 }
 

@@ -241,9 +241,15 @@ fn host_has_the_firewalls_that_filter_its_own_packets() {
         ),
     ] {
         assert_eq!(
-            Vec::from_iter(Chains::read(&(only_docker.clone() + &more)).firewalls()),
+            Vec::from_iter(Chains::read(&(only_docker.clone() + &more)).firewalls().unwrap()),
             expected,
             "{more}"
         );
     }
+    let unknown = table("inet f2b-table", "input", "x");
+    assert_eq!(Chains::read(&unknown).firewalls(), None);
+    assert_eq!(
+        Chains::read(&(unknown + &table("ip filter", "input", "ufw-user-input"))).firewalls(),
+        Some([Ufw].into())
+    );
 }
