@@ -1,7 +1,10 @@
 //! Keeps a finding out of the cluster's list until it has lasted, so that ordinary changes cause no events and alerts.
 
-use crate::ClusterFinding;
+use crate::{ClusterFinding, Finding};
 use alloc::vec::Vec;
+
+/// A restart takes a service down for a moment, and a cluster has two managers until the third has joined.
+pub const PASSING_MS: u64 = 20_000;
 
 #[derive(Debug, Clone, Default)]
 pub struct LastingFindings(Vec<Seen>);
@@ -15,12 +18,12 @@ struct Seen {
 
 impl LastingFindings {
     /// Takes the findings of a reading. One is listed once every reading for `delay_ms` has had it, and stays until it is gone.
-    pub fn update(&mut self, found: Vec<ClusterFinding>, now_ms: u64, delay_ms: u64) {
+    pub fn update(&mut self, found: Vec<ClusterFinding>, now_ms: u64, delay_ms: impl Fn(&Finding) -> u64) {
         let mut all = Vec::new();
         for mut merged in found {
             let earlier = self.0.iter().find(|earlier| merged.continues(&earlier.merged));
             merged.finding.since_ms = earlier.map_or(now_ms, |earlier| earlier.merged.finding.since_ms);
-            let has_lasted = now_ms.abs_diff(merged.finding.since_ms) >= delay_ms;
+            let has_lasted = now_ms.abs_diff(merged.finding.since_ms) >= delay_ms(&merged.finding);
             all.push(Seen {
                 merged,
                 is_listed: has_lasted || earlier.is_some_and(|earlier| earlier.is_listed),
@@ -42,14 +45,14 @@ impl LastingFindings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Finding, Severity};
+    use crate::Severity;
 
     /// Returns since when each listed finding has been there.
     fn read(lasting: &mut LastingFindings, codes: &[&str], now_ms: u64, delay_ms: u64) -> Vec<u64> {
         lasting.update(
             codes.iter().map(|code| Finding::new(code, Severity::Risk).into()).collect(),
             now_ms,
-            delay_ms,
+            |_| delay_ms,
         );
         lasting.listed().map(|merged| merged.finding.since_ms).collect()
     }

@@ -67,7 +67,7 @@ pub use encryption::encrypted_lost;
 pub use engine::{EngineTrouble, IN_SWARM_MODE, PausedTask, no_engine_note};
 pub use examination::{ATTEMPT_PAUSE_MS, AfterSilence, CHECKS_MS, PRESENCE_MS, Unanswered};
 pub use interface::Interface;
-pub use lasting::LastingFindings;
+pub use lasting::{LastingFindings, PASSING_MS};
 pub use listing::name_some;
 pub use logins::{LoginChecks, LoginResult, StoredLogin};
 pub use membership::{NoSession, certificate_too_old, check_membership};

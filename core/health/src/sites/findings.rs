@@ -1,15 +1,20 @@
 //! Turns the problems of all routes into findings, one for each cause.
 
 use super::problem::{Cause, Problem, RouteState};
-use super::{ConnectFailure, EdgeFacts, HostFacts, MAX_NAMED, RoutedService, SiteFacts, abridge};
+use super::{
+    ConnectFailure, EdgeFacts, FIRST_START_MS, HostFacts, MAX_NAMED, RoutedService, SiteFacts, abridge,
+};
 use crate::cluster::MISSING;
 use crate::firewall::open_to_everybody;
-use crate::{ClusterFinding, Finding, Severity, merge, name_some};
+use crate::{ClusterFinding, Finding, PASSING_MS, Severity, merge, name_some};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::NodeId;
+
+/// Long enough that a second check has to confirm the finding.
+const CONFIRM_MS: u64 = 1_000;
 
 /// The problems of one finding.
 #[derive(Default)]
@@ -61,6 +66,11 @@ impl SiteFacts {
         findings
     }
 
+    pub fn patience(&self) -> Patience {
+        let new_services = self.services.iter().filter(|service| service.is_new);
+        Patience { new_services: new_services.map(|service| service.name.clone()).collect() }
+    }
+
     /// True if all names work although this node's HTTP port is closed to the manager, as when a firewall admits only a CDN. The check
     /// of a name says nothing about the HTTPS port.
     pub(super) fn do_clients_bypass_firewall(&self, edge: &EdgeFacts) -> bool {
@@ -78,6 +88,26 @@ impl SiteFacts {
         let tasks = self.services.iter_mut().flat_map(|service| &mut service.ready);
         for task in tasks.filter(|task| cut_off.contains(&task.node.id)) {
             task.failures.retain(|_, failure| *failure == ConnectFailure::Refused);
+        }
+    }
+}
+
+/// Says how long a finding has to last before a routine check lists it.
+#[derive(Debug, Default)]
+pub struct Patience {
+    new_services: BTreeSet<String>,
+}
+
+impl Patience {
+    pub fn delay_ms(&self, finding: &Finding) -> u64 {
+        let has_no_task = finding.code == Cause::NoReadyTask.code();
+        let is_refused = finding.code == Cause::StartingTargetRefuses.code();
+        if (has_no_task || is_refused) && self.new_services.contains(&finding.object) {
+            FIRST_START_MS
+        } else if has_no_task {
+            PASSING_MS
+        } else {
+            CONFIRM_MS
         }
     }
 }
@@ -122,7 +152,10 @@ fn impact(cause: Cause, severity: Severity, sites: &str) -> String {
             Severity::Broken => format!("HTTPS does not work for {sites}."),
             Severity::Risk => format!("None yet. HTTPS for {sites} stops working at the expiry."),
         },
-        Cause::ServerErrors => format!("Most requests for {sites} fail."),
+        Cause::ServerErrors => match severity {
+            Severity::Broken => format!("Most requests for {sites} fail."),
+            Severity::Risk => format!("All requests for {sites} may fail; there were too few to be sure."),
+        },
         Cause::NoReadyTask | Cause::StartingTargetRefuses | Cause::TargetRefuses | Cause::TargetSilent => {
             format!("Requests for {sites} fail while no task accepts them.")
         }

@@ -1,7 +1,8 @@
 //! Concludes whether each site is up.
 
 use super::problem::{Cause, Problem, RouteState};
-use super::{EdgeFacts, EdgeReport, ReadyTask, RoutedService, SiteFacts};
+use super::{EdgeFacts, EdgeReport, MAX_NAMED, ReadyTask, RoutedService, SiteFacts};
+use crate::name_some;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -13,7 +14,7 @@ pub enum SiteState {
     Up,
     /// Some requests or clients may fail.
     Degraded,
-    /// Its certificate is being ordered.
+    /// Its certificate is being ordered, or its service is starting for the first time.
     Starting,
     /// It was not checked yet, or no edge node has responded.
     Unknown,
@@ -68,12 +69,14 @@ impl SiteFacts {
 
     fn health_of(&self, service: &RoutedService, route: &HttpRoute, of_edges: Option<Symptom>) -> SiteHealth {
         let of_host = self.host_problems(&route.host).into_iter().filter_map(host_symptom);
-        let failures = self.logins.problems(route).into_iter().chain(self.server_errors(route));
-        let symptoms = failures
-            .map(|problem| (SiteState::Down, problem.reason))
-            .chain(of_host)
-            .chain(target_symptom(service, route))
-            .chain(of_edges);
+        let of_logins =
+            self.logins.problems(route).into_iter().map(|problem| self.login_symptom(route, problem));
+        let of_target = target_symptom(service, route, self.callers);
+        // Requests fail anyway while no task is ready.
+        let errors =
+            self.server_errors(route).filter(|_| !service.ready.is_empty() || route.target().is_none());
+        let symptoms =
+            of_logins.chain(errors.map(error_symptom)).chain(of_host).chain(of_target).chain(of_edges);
         // Of equal states the last one wins, so causes follow their effects.
         let (state, reason) =
             symptoms.max_by_key(|(state, _)| *state).unwrap_or((SiteState::Up, String::new()));
@@ -84,6 +87,22 @@ impl SiteFacts {
             certificate_expires_ms: validity.map(|validity| validity.not_after_ms),
             ..SiteHealth::unchecked(self.settings.url_of(route), route, &service.name)
         }
+    }
+
+    /// Names the checks without a result, other than those of whole sites.
+    pub fn unchecked_parts(&self) -> Vec<String> {
+        let is_unchecked = |edge: &&EdgeFacts| matches!(edge.report, EdgeReport::Behind | EdgeReport::Silent);
+        let hosts = self.edges.iter().filter(is_unchecked).map(|edge| edge.node.hostname.as_str());
+        let hosts = name_some(hosts, MAX_NAMED);
+        let proxies = (!hosts.is_empty()).then(|| format!("the routes on {hosts}"));
+        proxies.into_iter().chain(self.unchecked_names()).collect()
+    }
+
+    fn login_symptom(&self, route: &HttpRoute, problem: Problem) -> Symptom {
+        let secret = route.basic_auth.as_ref();
+        let is_unusable = secret.is_some_and(|secret| self.logins.unusable_secrets.contains_key(secret));
+        let is_closed_everywhere = is_unusable || self.logins.older_edges.len() >= self.edges.len();
+        (if is_closed_everywhere { SiteState::Down } else { SiteState::Degraded }, problem.reason)
     }
 
     fn edge_symptom(&self) -> Option<Symptom> {
@@ -116,12 +135,21 @@ fn host_symptom(problem: Problem) -> Option<Symptom> {
     Some((state, problem.reason))
 }
 
-fn target_symptom(service: &RoutedService, route: &HttpRoute) -> Option<Symptom> {
+fn error_symptom(problem: Problem) -> Symptom {
+    (if problem.state == RouteState::Works { SiteState::Degraded } else { SiteState::Down }, problem.reason)
+}
+
+fn target_symptom(service: &RoutedService, route: &HttpRoute, callers: usize) -> Option<Symptom> {
     let target = route.target()?;
     let problem = service.problems(route).into_iter().next()?;
-    let fails = |task: &ReadyTask| task.failures.keys().any(|port| service.may_serve(*port, target));
+    let fails = |task: &ReadyTask| {
+        task.failures
+            .iter()
+            .any(|(port, failure)| service.may_serve(*port, target) && failure.affects_all(callers))
+    };
     let state = match service.ready.iter().all(fails) {
         true if service.wanted == 0 => SiteState::Stopped,
+        true if service.is_new && service.ready.is_empty() => SiteState::Starting,
         true => SiteState::Down,
         false => SiteState::Degraded,
     };

@@ -16,6 +16,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 pub use certificate::{CertificateFacts, HostFacts, Validity};
 pub use edge::{EdgeFacts, EdgeReport};
+pub use findings::Patience;
 pub use health::{SiteHealth, SiteState, unchecked_sites};
 pub use login::LoginFacts;
 pub use names::{NameCheck, NameChecks};
@@ -23,7 +24,7 @@ use problem::Problem;
 pub use problem::RouteState;
 pub use server_errors::RequestResult;
 use swarm_model::{HttpRoute, HttpSettings, SiteName};
-pub use target::{ConnectFailure, ReadyTask, RoutedService};
+pub use target::{ConnectFailure, FIRST_START_MS, ReadyTask, RoutedService};
 
 /// A text names at most this many nodes or sites, and a finding gives at most this many reasons.
 const MAX_NAMED: usize = 3;
@@ -35,6 +36,8 @@ pub struct SiteFacts {
     /// The ACME directory in effect.
     pub directory: String,
     pub edges: Vec<EdgeFacts>,
+    /// How many edge nodes that serve have tried to connect to the tasks.
+    pub callers: usize,
     pub services: Vec<RoutedService>,
     /// The hosts of the routes of `services`.
     pub hosts: BTreeMap<SiteName, HostFacts>,

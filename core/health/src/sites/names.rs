@@ -58,7 +58,7 @@ impl SiteFacts {
     }
 
     /// Names the checks that have no result, as in `the DNS records of 2 sites`.
-    pub fn unchecked_names(&self) -> Option<String> {
+    pub(super) fn unchecked_names(&self) -> Option<String> {
         let mut unchecked = self.resolvable_hosts().filter(|(_, host)| host.name_faults.is_none());
         let (first, _) = unchecked.next()?;
         Some(match unchecked.count() {

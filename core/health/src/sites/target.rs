@@ -1,7 +1,8 @@
 //! Finds the problems between the edge nodes and the tasks of a route.
 
+use super::MAX_NAMED;
 use super::problem::{Cause, Problem, RouteState, sentence};
-use crate::NodeRef;
+use crate::{NodeRef, name_some};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -16,12 +17,17 @@ const WAIT_OR_CHECK_PORT: &str = "Unless the program is still starting, set the 
 const CHECK_PATH: &str = "The task may be overloaded, or packets between the nodes are lost. Also check the route's target \
     port, and that the program does not listen only on localhost.";
 
+/// A new service may take this long to pull its image and start, before its site counts as down.
+pub const FIRST_START_MS: u64 = 60_000;
+
 #[derive(Debug, Clone)]
 pub struct RoutedService {
     pub name: String,
     pub routes: Vec<HttpRoute>,
     /// How many tasks should run.
     pub wanted: usize,
+    /// True during [`FIRST_START_MS`], unless it has run well or a task has failed.
+    pub is_new: bool,
     pub ready: Vec<ReadyTask>,
     /// The tasks that are not ready yet, each with its node's explanation. Edge nodes try them only while no task is ready.
     pub starting: Vec<(ReadyTask, String)>,
@@ -45,15 +51,27 @@ pub struct ReadyTask {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConnectFailure {
     Refused,
-    /// With the name of an edge node that got no response.
-    Silent(String),
+    /// With the names of the edge nodes that got no response.
+    Silent(Vec<String>),
 }
 
 impl ReadyTask {
     /// A refusal proves that nothing listens, so it replaces another node's silence.
     pub fn add_failure(&mut self, port: u16, failure: ConnectFailure) {
-        if failure == ConnectFailure::Refused || !self.failures.contains_key(&port) {
-            self.failures.insert(port, failure);
+        match (self.failures.get_mut(&port), failure) {
+            (Some(ConnectFailure::Refused), _) => {}
+            (Some(ConnectFailure::Silent(edges)), ConnectFailure::Silent(more)) => edges.extend(more),
+            (_, failure) => drop(self.failures.insert(port, failure)),
+        }
+    }
+}
+
+impl ConnectFailure {
+    /// False if one of the edge nodes that have tried got through.
+    pub(super) fn affects_all(&self, callers: usize) -> bool {
+        match self {
+            Self::Refused => true,
+            Self::Silent(edges) => edges.len() >= callers,
         }
     }
 }
@@ -111,8 +129,9 @@ impl RoutedService {
             ConnectFailure::Refused => {
                 (Cause::TargetRefuses, format!("{task} refuses connections to port {port}."), CHECK_PORT)
             }
-            ConnectFailure::Silent(edge) => {
-                let reason = format!("{task} does not respond to connections from {edge} to port {port}.");
+            ConnectFailure::Silent(edges) => {
+                let edges = name_some(edges.iter().map(String::as_str), MAX_NAMED);
+                let reason = format!("{task} does not respond to connections from {edges} to port {port}.");
                 (Cause::TargetSilent, reason, CHECK_PATH)
             }
         };

@@ -46,6 +46,7 @@ fn site(certificate: CertificateFacts) -> SiteFacts {
         name: "web".into(),
         routes: vec![route("/", 8000), route("/api", 9000)],
         wanted: 1,
+        is_new: false,
         ready: vec![ReadyTask { endpoint, slot: 1, node: node(2), failures: BTreeMap::new() }],
         starting: vec![],
         has_clear_text_hop: false,
@@ -55,6 +56,7 @@ fn site(certificate: CertificateFacts) -> SiteFacts {
         now_ms: TODAY * DAY_MS,
         directory: CA.into(),
         edges: vec![edge(1), edge(2)],
+        callers: 2,
         services: vec![service],
         hosts: [(host(), HostFacts { certificate, name_faults: None, addresses: vec![] })].into(),
         ..SiteFacts::default()
@@ -183,7 +185,7 @@ fn refused_port_names_the_task_and_affects_only_its_route() {
     let mut facts = site(CertificateFacts::None);
     let task = &mut facts.services[0].ready[0];
     task.add_failure(8000, ConnectFailure::Refused);
-    task.add_failure(8000, ConnectFailure::Silent("h1".into()));
+    task.add_failure(8000, ConnectFailure::Silent(vec!["h1".into()]));
     let statuses = facts.route_statuses();
     assert_eq!((statuses[0].state, statuses[1].state), (Unreachable, Works));
     assert!(statuses[0].is_refused && !statuses[1].is_refused);
@@ -194,7 +196,7 @@ fn refused_port_names_the_task_and_affects_only_its_route() {
 #[test]
 fn problems_of_tasks_are_omitted_if_another_finding_explains_them() {
     let mut facts = site(CertificateFacts::None);
-    facts.services[0].ready[0].add_failure(8000, ConnectFailure::Silent("h1".into()));
+    facts.services[0].ready[0].add_failure(8000, ConnectFailure::Silent(vec!["h1".into()]));
     assert_eq!(codes(&facts), ["route-target-silent"]);
     let down = ClusterFinding::from(Finding::on(&node(2), "node-down", Severity::Broken));
     assert!(facts.clone().findings(&[down]).is_empty());
@@ -218,7 +220,7 @@ fn with_results(runs: &[(usize, u64, bool)]) -> SiteFacts {
 fn server_errors_are_a_finding_while_most_of_the_newest_requests_get_them() {
     assert_eq!(codes(&with_results(&[(10, 1, true)])), ["route-server-errors"]);
     assert_eq!(codes(&with_results(&[(60, 2, false), (11, 1, true)])), ["route-server-errors"]);
-    assert!(codes(&with_results(&[(9, 1, true)])).is_empty(), "too few");
+    assert!(codes(&with_results(&[(8, 1, true), (1, 2, false)])).is_empty(), "too few");
     assert!(codes(&with_results(&[(60, 301, true)])).is_empty(), "too old");
     assert!(codes(&with_results(&[(60, 2, true), (10, 1, false)])).is_empty(), "fixed");
 }
@@ -470,4 +472,45 @@ fn wrong_port_is_named_although_the_task_never_becomes_ready() {
         facts.findings(&[])[0].finding.what,
         "Task web.1 on h2 refuses connections to port 8000. Its node reports: the container listens on port 3000."
     );
+}
+
+#[test]
+fn quiet_site_whose_few_requests_all_fail_is_not_up() {
+    assert_eq!(state_of(&with_results(&[(2, 1, true)])), SiteState::Up);
+    let facts = with_results(&[(3, 1, true)]);
+    assert_eq!(state_of(&facts), SiteState::Degraded);
+    assert_eq!(facts.findings(&[])[0].finding.severity, Severity::Risk);
+}
+
+#[test]
+fn site_that_works_through_one_edge_node_is_not_down() {
+    let mut facts = site(CertificateFacts::None);
+    for (edge, expected) in [("h1", SiteState::Degraded), ("h2", SiteState::Down)] {
+        facts.services[0].ready[0].add_failure(8000, ConnectFailure::Silent(vec![edge.into()]));
+        assert_eq!(state_of(&facts), expected);
+    }
+    let mut facts = site(CertificateFacts::None);
+    facts.logins.checked_routes.insert("shop.test".into());
+    for (edge, expected) in [("h1", SiteState::Degraded), ("h2", SiteState::Down)] {
+        facts.logins.older_edges.push(edge.into());
+        assert_eq!(state_of(&facts), expected);
+    }
+}
+
+#[test]
+fn edge_node_that_is_behind_counts_as_not_checked() {
+    let mut facts = with_name_faults(site(CertificateFacts::None), &[]);
+    assert!(facts.unchecked_parts().is_empty());
+    facts.edges[1].report = EdgeReport::Behind;
+    assert_eq!(facts.unchecked_parts(), ["the routes on h2"]);
+}
+
+#[test]
+fn first_start_and_restart_get_time_before_they_are_listed() {
+    let mut facts = with_results(&[(20, 1, true)]);
+    facts.services[0].ready.clear();
+    let no_task = facts.clone().findings(&[]).remove(0).finding;
+    assert_eq!((state_of(&facts), facts.patience().delay_ms(&no_task)), (SiteState::Down, 20_000));
+    facts.services[0].is_new = true;
+    assert_eq!((state_of(&facts), facts.patience().delay_ms(&no_task)), (SiteState::Starting, 60_000));
 }

@@ -20,8 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use swarm_health::{
-    Answers, ClusterCheck, ClusterFinding, ClusterReport, Finding, LastingFindings, LoginChecks, merge,
-    sort_findings,
+    Answers, ClusterCheck, ClusterFinding, ClusterReport, Finding, LastingFindings, LoginChecks, PASSING_MS,
+    merge, sort_findings,
 };
 use swarm_model::NodeId;
 use swarm_os::now_ms;
@@ -32,8 +32,6 @@ use tokio_util::sync::CancellationToken;
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Pause after each update, so that changes within this time lead to one further update.
 const SETTLE: Duration = Duration::from_millis(200);
-/// A restart takes a service down for a moment, and a cluster has two managers until the third has joined.
-const PASSING_MS: u64 = 20_000;
 
 pub type FindingList = Arc<Vec<ClusterFinding>>;
 
@@ -88,7 +86,9 @@ impl ClusterHealth {
 
     /// Adds the remaining findings to those of [`Self::examined`]. The list keeps them too, so that all views agree with `doctor`.
     pub fn complete(&self, ctx: &ManagerContext, findings: &mut Vec<ClusterFinding>, probe: Probe) {
-        let probed = self.probes.record(probe, findings);
+        // `findings` may be only those of some nodes.
+        let others = [findings.as_slice(), &self.unprobed.lock()].concat();
+        let probed = self.probes.record(probe, &others);
         findings.extend(probed);
         self.add_passing(ctx, findings, 0);
     }
@@ -99,7 +99,7 @@ impl ClusterHealth {
         found
             .extend(ctx.replica.read(|state| check_manager_count(state, findings)).map(ClusterFinding::from));
         let mut passing = self.passing.lock();
-        passing.update(found, now_ms, delay_ms);
+        passing.update(found, now_ms, |_| delay_ms);
         findings.extend(passing.listed().cloned());
         sort_findings(findings);
     }

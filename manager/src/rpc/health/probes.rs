@@ -24,8 +24,6 @@ const RECHECK: Duration = Duration::from_secs(4);
 const TICK: Duration = Duration::from_secs(2);
 /// Every edge node costs a request, so a large cluster is probed less often.
 const PAUSE_PER_EDGE_NODE: Duration = Duration::from_millis(50);
-/// A finding is listed once a later probe has it too.
-const CONFIRM_MS: u64 = 1_000;
 
 /// The result of one round of checks.
 pub struct Probe {
@@ -55,9 +53,9 @@ impl Probe {
     }
 
     /// What it could not check.
-    pub fn unchecked(&self) -> Option<String> {
-        let sites = self.sites.as_ref()?;
-        unchecked_sites(&sites.site_health()).or_else(|| sites.unchecked_names())
+    pub fn unchecked(&self) -> Vec<String> {
+        let Some(sites) = &self.sites else { return Vec::new() };
+        unchecked_sites(&sites.site_health()).map_or_else(|| sites.unchecked_parts(), |sites| vec![sites])
     }
 }
 
@@ -73,7 +71,7 @@ struct LastProbe {
     findings: LastingFindings,
     /// By URL.
     sites: BTreeMap<String, SiteHealth>,
-    unchecked_names: Option<String>,
+    unchecked_parts: Vec<String>,
     has_logins: bool,
     /// A site has just changed its state, or is about to.
     is_changing: bool,
@@ -96,7 +94,8 @@ impl Probes {
     /// What the list of problems does not cover at the moment. `sites` is the result of [`Self::sites`].
     pub fn unchecked(&self, sites: &[SiteHealth]) -> Vec<String> {
         let last = self.last.lock();
-        let of_sites = unchecked_sites(sites).or_else(|| last.unchecked_names.clone());
+        let of_sites =
+            unchecked_sites(sites).map_or_else(|| last.unchecked_parts.clone(), |sites| vec![sites]);
         let of_logins =
             last.has_logins.then(|| "registry logins, which only `swarmctl doctor` tries".to_owned());
         of_sites.into_iter().chain(of_logins).collect()
@@ -139,14 +138,18 @@ impl LastProbe {
         };
         self.is_changing = !sites.iter().all(is_settled);
         self.sites = sites.into_iter().map(|site| (site.url.clone(), site)).collect();
-        self.unchecked_names = probe.sites.as_ref().and_then(SiteFacts::unchecked_names);
+        let unchecked_parts = probe.sites.as_ref().map(SiteFacts::unchecked_parts).unwrap_or_default();
+        self.is_changing |= unchecked_parts != self.unchecked_parts;
+        self.unchecked_parts = unchecked_parts;
         self.has_logins = probe.logins.is_some();
         self.began = Some(probe.began);
+        let patience = probe.sites.as_ref().map(SiteFacts::patience).unwrap_or_default();
         let mut found = probe.sites.map(|sites| sites.findings(others)).unwrap_or_default();
         found.extend(
             probe.images.into_iter().chain(probe.logins.into_iter().flatten()).map(ClusterFinding::from),
         );
-        self.findings.update(found, now_ms(), if probe.is_for_doctor { 0 } else { CONFIRM_MS });
+        let delay_ms = |finding: &Finding| if probe.is_for_doctor { 0 } else { patience.delay_ms(finding) };
+        self.findings.update(found, now_ms(), delay_ms);
     }
 }
 

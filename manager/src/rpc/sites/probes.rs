@@ -62,14 +62,33 @@ pub(super) async fn ask_edge_nodes(
     // A deploy does not judge the results of requests.
     let with_tasks = v1::CheckEdge { services, with_results: revision.is_none(), skips_tasks: false };
     let without_tasks = v1::CheckEdge { skips_tasks: true, with_results: true, services: Vec::new() };
-    let mut requests = Vec::new();
-    for edge in facts.edges.iter().filter(|edge| edge.report != EdgeReport::Down) {
-        let skips_tasks = occasion == Occasion::Routine && requests.len() >= MAX_ROUTINE_CALLERS;
-        let check = if skips_tasks { &without_tasks } else { &with_tasks };
-        requests.push(ask_edge_node(ctx, edge.node.id, revision, check));
+    let connected = facts.edges.iter().filter(|edge| edge.report != EdgeReport::Down);
+    let mut callers: Vec<NodeId> = connected.map(|edge| edge.node.id).collect();
+    let mut statuses = BTreeMap::new();
+    // Only a node that serves can judge the tasks, so the callers are chosen from a first round.
+    if occasion == Occasion::Routine && callers.len() > MAX_ROUTINE_CALLERS {
+        statuses = ask_all(ctx, &callers, None, &without_tasks).await;
+        callers = serving(&statuses).take(MAX_ROUTINE_CALLERS).collect();
     }
-    let statuses = run_probes(requests, ALL_NODES).await;
-    add_statuses(facts, &statuses.into_iter().flatten().collect());
+    let of_callers = ask_all(ctx, &callers, revision, &with_tasks).await;
+    facts.callers = serving(&of_callers).count();
+    statuses.retain(|node, _| !callers.contains(node));
+    statuses.extend(of_callers);
+    add_statuses(facts, &statuses);
+}
+
+async fn ask_all(
+    ctx: &ManagerContext,
+    nodes: &[NodeId],
+    revision: Option<Revision>,
+    check: &v1::CheckEdge,
+) -> BTreeMap<NodeId, v1::EdgeStatus> {
+    let requests = nodes.iter().map(|node| ask_edge_node(ctx, *node, revision, check)).collect();
+    run_probes(requests, ALL_NODES).await.into_iter().flatten().collect()
+}
+
+fn serving(statuses: &BTreeMap<NodeId, v1::EdgeStatus>) -> impl Iterator<Item = NodeId> {
+    statuses.iter().filter(|(_, status)| report_of(status) == EdgeReport::Serves).map(|(node, _)| *node)
 }
 
 /// Those of `nodes` whose proxies serve the routes of `revision`.
@@ -78,10 +97,8 @@ pub async fn current_edge_nodes(
     nodes: &BTreeSet<NodeId>,
     revision: Revision,
 ) -> BTreeSet<NodeId> {
-    let check = v1::CheckEdge::default();
-    let requests = nodes.iter().map(|node| ask_edge_node(ctx, *node, Some(revision), &check)).collect();
-    let statuses = run_probes(requests, ALL_NODES).await.into_iter().flatten();
-    statuses.filter(|(_, status)| report_of(status) == EdgeReport::Serves).map(|(node, _)| node).collect()
+    let nodes = Vec::from_iter(nodes.iter().copied());
+    serving(&ask_all(ctx, &nodes, Some(revision), &v1::CheckEdge::default()).await).collect()
 }
 
 async fn ask_edge_node(
@@ -140,7 +157,7 @@ fn add_statuses(facts: &mut SiteFacts, statuses: &BTreeMap<NodeId, v1::EdgeStatu
             };
             let failure = match target.is_refused {
                 true => ConnectFailure::Refused,
-                false => ConnectFailure::Silent(edge.node.hostname.clone()),
+                false => ConnectFailure::Silent(vec![edge.node.hostname.clone()]),
             };
             task.add_failure(port, failure);
         }

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use swarm_acme::CertificateInfo;
 use swarm_health::NodeRef;
 use swarm_health::sites::{
-    CertificateFacts, EdgeFacts, EdgeReport, HostFacts, LoginFacts, ReadyTask, RoutedService, SiteFacts,
-    Validity,
+    CertificateFacts, EdgeFacts, EdgeReport, FIRST_START_MS, HostFacts, LoginFacts, ReadyTask, RoutedService,
+    SiteFacts, Validity,
 };
 use swarm_model::{
     Htpasswd, Node, NodeState, Readiness, SecretOrConfigData, Service, ServiceId, SiteCertificate, SiteName,
-    Task, routes_needing_login_checks,
+    Task, TaskState, routes_needing_login_checks,
 };
 use swarm_os::now_ms;
 use swarm_planner::{count_wanted, is_node_lost};
@@ -29,6 +29,7 @@ pub(super) fn read_facts(ctx: &ManagerContext, services: &BTreeSet<ServiceId>) -
         settings: state.http_settings(),
         directory: ctx.acme_directory(state),
         edges: state.edge_nodes().map(edge_facts).collect(),
+        callers: 0,
         services: services
             .iter()
             .filter_map(|id| Some(routed_service(state, state.service(id)?, now_ms)))
@@ -136,6 +137,7 @@ fn routed_service(state: &State, service: &Service, now_ms: u64) -> RoutedServic
             .map(|route| state.as_served(route).clone())
             .collect(),
         wanted: count_wanted(state, service, now_ms),
+        is_new: is_new(state, service, now_ms),
         ready: state
             .tasks_of(&service.id)
             .filter_map(|task| routed_task(state, task, Readiness::Ready, now_ms))
@@ -144,6 +146,14 @@ fn routed_service(state: &State, service: &Service, now_ms: u64) -> RoutedServic
         has_clear_text_hop: state.network_with_clear_text_hop(spec).is_some(),
         has_confirmed_logins: service.stack.as_deref().is_some_and(|stack| state.has_confirmed_logins(stack)),
     }
+}
+
+fn is_new(state: &State, service: &Service, now_ms: u64) -> bool {
+    let has_failed = |task: &Task| task.status.failures > 0 || task.status.state == TaskState::Failed;
+    now_ms.abs_diff(service.created_ms) < FIRST_START_MS
+        && !service.is_good
+        && service.previous.is_none()
+        && !state.tasks_of(&service.id).any(has_failed)
 }
 
 fn starting_task(state: &State, task: &Task, now_ms: u64) -> Option<(ReadyTask, String)> {

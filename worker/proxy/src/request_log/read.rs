@@ -3,7 +3,7 @@
 //! A position is a time on the proxy's monotonic clock. Unlike a sequence number, it needs no counter that all routes share, and tells a
 //! deployer nothing about the traffic of other stacks.
 
-use super::store::{Contents, Record, RouteLog, is_failed};
+use super::store::{Contents, Record, RouteLog};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -115,7 +115,7 @@ impl LogReader {
             records.retain(|record| host.matches(&record.text.host()));
         }
         records.sort_by_cached_key(|record| record.ended);
-        let is_over_limit = query.trim(&mut records, |record| is_failed(record.status, record.cause));
+        let is_over_limit = query.trim(&mut records, |record| record.is_failed);
         LogPage {
             proxy: self.proxy,
             position: nanoseconds(now - self.started),
@@ -172,7 +172,7 @@ fn describe(record: &Record, ended_ns: u64) -> LoggedRequest {
         status: record.status,
         duration: record.duration,
         sent_bytes: record.sent_bytes,
-        is_failed: is_failed(record.status, record.cause),
+        is_failed: record.is_failed,
         cause: record.cause.map(|cause| cause.to_string()).unwrap_or_default(),
         service: record.service,
         task: record.task.as_deref().cloned(),

@@ -18,10 +18,12 @@ const MAX_RECORDS: usize = 20_000;
 /// A request can end after its task has left the table.
 const MAX_FORMER_TASKS: usize = 256;
 const MAX_RESULTS: usize = 20;
+/// A client that leaves after waiting this long for the head of a response has met a task that hangs.
+const GIVE_UP: Duration = Duration::from_secs(10);
 
 type Tasks = BTreeMap<Ipv4Addr, Arc<TaskIdentity>>;
 
-/// How long ago the last requests for a route's current tasks have ended: those with a 5xx status, and the others.
+/// How long ago the last requests for a route's current tasks have ended: those with a 5xx status or without a response, and the others.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct RecentResults {
     pub error_ages_ms: Vec<u64>,
@@ -37,14 +39,21 @@ pub(super) struct Record {
     pub duration: Duration,
     pub sent_bytes: u64,
     pub cause: Option<Cause>,
+    pub is_failed: bool,
     pub service: Option<ServiceId>,
     pub task: Option<Arc<TaskIdentity>>,
 }
 
 /// A response that broke off keeps its good status, and a client that gave up on a dead site got none.
-pub(super) fn is_failed(status: u16, cause: Option<Cause>) -> bool {
-    status >= 500
-        || ((status < 400 || status == NO_RESPONSE) && cause.is_some_and(|cause| cause != Cause::ClientLeft))
+fn is_failed(outcome: &Outcome) -> bool {
+    match outcome.cause {
+        _ if outcome.status >= 500 => true,
+        Some(Cause::ClientLeft) => {
+            outcome.task.is_some() && outcome.latency.is_none() && outcome.duration >= GIVE_UP
+        }
+        Some(_) => outcome.status < 400 || outcome.status == NO_RESPONSE,
+        None => false,
+    }
 }
 
 #[derive(Default)]
@@ -133,7 +142,7 @@ struct Results {
 
 impl Results {
     fn add(&mut self, outcome: &Outcome, began: Instant, ended: Instant) {
-        let was_held_in_vain = outcome.status == NO_RESPONSE && is_failed(outcome.status, outcome.cause);
+        let was_held_in_vain = outcome.status == NO_RESPONSE && is_failed(outcome);
         let status =
             if was_held_in_vain { http::StatusCode::SERVICE_UNAVAILABLE.as_u16() } else { outcome.status };
         // The proxy's redirects and rejections say nothing about the site, and neither does a client that has left.
@@ -205,8 +214,11 @@ impl RouteLog {
         log.results.add(outcome, began, ended);
         let task = outcome.task.and_then(|address| log.ownership.task_at(address));
         let service = log.ownership.service_of(task.as_deref(), began);
-        let has_failed = is_failed(status, cause);
-        if service.is_some() && service == log.ownership.service {
+        let has_failed = is_failed(outcome);
+        // The proxy's own redirects and rejections would hide the errors and the latency of the tasks.
+        let has_target = log.route.as_ref().is_some_and(|route| route.target().is_some());
+        let is_of_site = has_failed || outcome.task.is_some() || !has_target;
+        if is_of_site && service.is_some() && service == log.ownership.service {
             log.history.record(now_ms(), outcome.latency.unwrap_or(duration), has_failed);
         }
         let ring = if has_failed { &mut log.failed } else { &mut log.others };
@@ -220,6 +232,7 @@ impl RouteLog {
             duration,
             sent_bytes,
             cause,
+            is_failed: has_failed,
             service,
             task,
         });

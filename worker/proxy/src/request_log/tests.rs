@@ -184,6 +184,21 @@ fn results_are_those_of_the_current_tasks() {
 }
 
 #[test]
+fn client_that_gives_up_on_a_task_that_hangs_counts_as_a_failure() {
+    let routes = routes();
+    for (path, seconds, latency) in
+        [("/impatient", 9, None), ("/hangs", 10, None), ("/download", 60, Some(1))]
+    {
+        let mut left = outcome(&format!("a.test{path}"), 499, Some(1));
+        left.cause = Some(Cause::ClientLeft);
+        left.duration = Duration::from_secs(seconds);
+        left.latency = latency.map(Duration::from_secs);
+        record(&routes, &left);
+    }
+    assert_eq!(paths(&routes, LogQuery { only_failed: true, ..all() }), ["/hangs"]);
+}
+
+#[test]
 fn history_counts_failures_and_does_not_pass_to_the_next_service() {
     let routes = routes();
     let counted = |owner: u8| {
@@ -194,6 +209,7 @@ fn history_counts_failures_and_does_not_pass_to_the_next_service() {
     for status in [200, 404, 502] {
         record(&routes, &outcome("a.test/", status, Some(1)));
     }
+    record(&routes, &outcome("a.test/", 308, None));
     assert_eq!((counted(1), counted(2)), (Some((3, 1)), None));
     routes.replace(&table(2, 2));
     assert_eq!((counted(1), counted(2)), (None, Some((0, 0))));
