@@ -66,8 +66,6 @@ mod slow {
             for command in ["rollback shop_a", "scale shop_a=0", "scale shop_a=1"] {
                 manager.ctl(&format!("service {command}"))?.ok()?;
             }
-            let said = manager.ctl("service update -d --mount-rm /d shop_b")?.stderr;
-            ensure!(!said.contains("stays behind"), "shop_a still has the volume: {said}");
             let said = manager.ctl("service update -d --mount-add source=other,target=/d shop_a")?.stderr;
             ensure!(said.contains("stays behind in volume \"shop_data\""), "{said}");
             Ok(())

@@ -39,6 +39,7 @@ mod ownership;
 mod placeholders;
 mod plain_restart;
 mod redact;
+mod replica_volumes;
 mod restart;
 mod schedule;
 mod secrets_and_configs;
@@ -92,6 +93,9 @@ pub use ownership::{
 };
 pub use plain_restart::may_skip_hook;
 pub use redact::{SpecView, document_without_labels, is_stack_label, template_without_labels};
+pub use replica_volumes::{
+    SharedWrites, check_replica_writes, replica_volume_warning, unconfirmed_shared_writes,
+};
 pub use restart::restarts_after_unknown_exit;
 pub use schedule::{next_due_ms, read_backup_policy, read_backups};
 pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};

@@ -91,6 +91,9 @@ fn restore_returns_both_volumes_of_a_task_and_keeps_the_current_data() {
         repository.configure(host)?;
         deploy(w, &files_stack(RARELY, "h1"))?.ok()?;
         await_status(host, "current")?;
+        host.ctl("service scale shop_db=2")?.refused_naming(&[code::FAILED], &["swarm.share-volumes"])?;
+        deploy(w, &files_stack(RARELY, "h1").replace("deploy: {", "deploy: {replicas: 2, "))?
+            .refused_naming(&[code::FAILED], &["swarm.share-volumes"])?;
         ensure!(database_container(host)? == container, "x-backup has replaced the container");
         ensure!(repository.restic(host, "dump --tag volume=shop_data latest /shop_data/a")?.ok()? == "old");
 

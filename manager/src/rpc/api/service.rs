@@ -3,7 +3,7 @@
 use super::policy::{unenforced_in_service, unmatched_rules};
 use super::records::Records;
 use super::rollback_help::with_rollback_help;
-use super::service_data::check_data;
+use super::service_data::{check_data, check_writers};
 use super::service_gates::{self, check_canary_count, promotion_warning, release_part};
 use super::service_warnings::{cluster_warnings, older_nodes_warning, private_alias_warnings, spec_warnings};
 use super::volume::record_existing;
@@ -24,7 +24,7 @@ use swarm_model::{
 use swarm_proto::v1;
 use swarm_services::{
     AcceptedService, DocumentError, FoundNetwork, SecretOrConfigError, ended_backup_warnings, inherit_login,
-    is_built_in_network, read_service, same_container_versions, with_host_ips,
+    is_built_in_network, read_service, replica_volume_warning, same_container_versions, with_host_ips,
 };
 use swarm_state::{Command, CreateService, Reply, ServiceChange, UpdateService, Verb, check_service_size};
 use tonic::Status;
@@ -123,6 +123,7 @@ fn read_spec(
     }
     records.read(|state| routes::check_level(state, &mut accepted, previous))?;
     records.read(|state| service_gates::check_level(state, &mut accepted, previous))?;
+    check_writers(&accepted.spec, previous)?;
     certificate_secrets::check_service(records, scope, &accepted.spec, previous)?;
     accepted.warnings.extend(route_logins::check_service(records, scope, &accepted.spec, previous)?);
     accepted.warnings.extend(records.read(|state| routes::clear_text_warning(state, &accepted.spec)));
@@ -186,7 +187,9 @@ pub fn update_command(
         let mut warnings = Vec::new();
         if let Some(target) = before.rollback_target() {
             certificate_secrets::check_service(records, scope, &target.spec, Some(&before.spec))?;
+            check_writers(&target.spec, Some(&before.spec))?;
             warnings = records.read(|state| check_data(state, before, &target.spec, params))?;
+            warnings.extend(replica_volume_warning(&target.spec));
             warnings.extend(ended_backup_warnings(&before.spec, &target.spec));
             warnings.extend(route_logins::check_service(records, scope, &target.spec, Some(&before.spec))?);
         }

@@ -1,15 +1,15 @@
-//! Checks the data of a service that gets other mounts, or returns to an earlier state, without a deploy. `swarm_services::Revival` decides.
+//! Checks that a change of a service gives no data a second writer, and leaves none behind unnoticed. `swarm_services` decides.
 
 use swarm_model::{Service, ServiceMode, StoredSpec};
 use swarm_planner::revival;
 use swarm_proto::v1;
-use swarm_services::{LeftBehind, parse_stored};
+use swarm_services::{LeftBehind, check_replica_writes, parse_stored};
 use swarm_state::State;
 use tonic::Status;
 
 const STOPPED: ServiceMode = ServiceMode::Replicated { replicas: 0 };
 
-/// Returns the warnings.
+/// For a service that gets other mounts, or returns to an earlier state, without a deploy. Returns the warnings.
 pub fn check_data(
     state: &State,
     before: &Service,
@@ -26,6 +26,10 @@ pub fn check_data(
     let revival = revival(state, before, after, params.rollback);
     let left_behind = revival.check().map_err(|e| Status::failed_precondition(e.to_string()))?;
     Ok(left_behind.iter().map(warning).collect())
+}
+
+pub fn check_writers(after: &StoredSpec, before: Option<&StoredSpec>) -> Result<(), Status> {
+    check_replica_writes(after, before).map_err(|e| Status::failed_precondition(e.to_string()))
 }
 
 fn warning(LeftBehind { storage, .. }: &LeftBehind) -> String {

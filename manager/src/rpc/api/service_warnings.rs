@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 use swarm_deployer::StackScope;
 use swarm_health::name_some;
 use swarm_model::{
-    ALLOW_FROM_LABEL, CONTAINER_OPTIONS_LEVEL, Id, KEEP_CLIENT_IP_LABEL, MacvlanNetwork, NetworkLabels,
-    NodeState, PREFER_LOCAL_LABEL, PublishMode, ServiceId, ServiceMode, StoredSpec, TENANT_LEVEL,
-    UpdateOrder, volume_name,
+    ALLOW_FROM_LABEL, CONTAINER_OPTIONS_LEVEL, KEEP_CLIENT_IP_LABEL, MacvlanNetwork, NetworkLabels,
+    NodeState, PREFER_LOCAL_LABEL, PublishMode, ServiceId, StoredSpec, TENANT_LEVEL, UpdateOrder,
 };
 use swarm_planner::has_outdated_targets;
-use swarm_services::TaskTemplate;
+use swarm_services::{TaskTemplate, replica_volume_warning};
 use swarm_state::{NameChange, NameConflict, State};
 
 /// Reasons why the cluster starts no tasks, or leaves a node behind.
@@ -91,7 +90,7 @@ fn private_alias_warning(state: &State, conflict: &NameConflict) -> Option<Strin
 }
 
 pub fn spec_warnings(spec: &StoredSpec) -> impl Iterator<Item = String> {
-    let warnings = stop_first_warning(spec).into_iter().chain(separate_copies_warning(spec));
+    let warnings = stop_first_warning(spec).into_iter().chain(replica_volume_warning(spec));
     warnings
         .chain(idle_label_warnings(spec))
         .chain(macvlan_warnings(spec))
@@ -140,7 +139,7 @@ fn stop_first_warning(spec: &StoredSpec) -> Option<String> {
     }
     if let Some(volume) = spec.local_volumes.first() {
         return Some(format!(
-            "updates stop the old task first, because only one task at a time can use volume \"{volume}\""
+            "updates stop the old task first, so that it does not use volume \"{volume}\" together with the new one"
         ));
     }
     let port = spec.fixed_host_ports().next()?;
@@ -149,24 +148,11 @@ fn stop_first_warning(spec: &StoredSpec) -> Option<String> {
     ))
 }
 
-/// A warning if several replicas mount a local volume by the same name, which looks like shared storage.
-fn separate_copies_warning(spec: &StoredSpec) -> Option<String> {
-    let ServiceMode::Replicated { replicas: 2.. } = spec.mode else { return None };
-    let name = |source: &str, slot| volume_name(source, &spec.name, Id::from_random([0; 16]), slot);
-    // The name is the same in every slot unless it is a template that depends on the slot.
-    let is_shared = |source: &&String| name(source, 1).is_some() && name(source, 1) == name(source, 2);
-    let volume = spec.local_volumes.iter().find(is_shared)?;
-    Some(format!(
-        "volume \"{volume}\" is local to each node, so replicas on different nodes each have their own copy; for one volume per \
-         replica, put `{{{{.Task.Slot}}}}` in its name"
-    ))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing::{apply, node_id, of_level, with_managers};
-    use swarm_model::{CRASH_GRACE_LEVEL, Engine, Platform, Resources, SessionId, SettingsChange};
+    use swarm_model::{CRASH_GRACE_LEVEL, Engine, Id, Platform, Resources, SessionId, SettingsChange};
     use swarm_services::read_service;
     use swarm_state::{AnnounceStop, Command, NoteEngine};
 
@@ -189,21 +175,6 @@ mod tests {
             state,
             Command::NoteEngine(NoteEngine { node: node_id(1), session: session(), engine: Some(engine) }),
         );
-    }
-
-    fn warns(replicas: u32, source: &str) -> bool {
-        let document = format!(
-            r#"{{"Name": "db", "Mode": {{"Replicated": {{"Replicas": {replicas}}}}}, "TaskTemplate": {{"ContainerSpec":
-                {{"Image": "db", "Mounts": [{{"Type": "volume", "Source": "{source}", "Target": "/data"}}]}}}}}}"#
-        );
-        let accepted = read_service(&document, None, &"db".parse().unwrap(), None, &|_| None).unwrap();
-        separate_copies_warning(&accepted.spec).is_some()
-    }
-
-    #[test]
-    fn replicas_with_one_volume_name_get_a_warning() {
-        assert!(warns(2, "data") && warns(2, "{{.Service.Name}}"));
-        assert!(!warns(1, "data") && !warns(2, "data-{{.Task.Slot}}") && !warns(2, "{{.Task.ID}}"));
     }
 
     #[test]

@@ -1,0 +1,119 @@
+//! Finds the volumes that several replicas of a service mount by the same name.
+//!
+//! Replicas on one node then write to the same files. That suits a directory of uploads, and destroys a database. Nothing in a spec tells
+//! them apart, so the service has to say which it is.
+
+use crate::document::parse_stored;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use swarm_model::typed::yes_or_no;
+use swarm_model::{Id, ServiceMode, StoredSpec, volume_name};
+
+/// The label of a service whose replicas are meant to write to the same volumes.
+const SHARES_VOLUMES: &str = "swarm.share-volumes";
+const PER_REPLICA: &str = "for one volume per replica, put `{{.Task.Slot}}` in its name";
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "several replicas of service \"{service}\" would write to volume \"{volume}\", which corrupts a database; keep one replica, or give \
+     the service the label {SHARES_VOLUMES}=true if its program can share its files"
+)]
+pub struct SharedWrites {
+    service: String,
+    volume: String,
+}
+
+/// Rejects a second writer of a volume with backups. Other volumes get only [`replica_volume_warning`], because stack files of Docker Swarm
+/// share volumes without a label.
+pub fn check_replica_writes(after: &StoredSpec, before: Option<&StoredSpec>) -> Result<(), SharedWrites> {
+    let is_new = |volume: &&str| before.is_none_or(|before| !written_by_all(before).contains(volume));
+    let mut volumes =
+        unconfirmed_shared_writes(after).into_iter().filter(|volume| after.backups.contains_key(*volume));
+    match volumes.find(is_new) {
+        Some(volume) => Err(SharedWrites { service: format!("{}", after.name), volume: volume.into() }),
+        None => Ok(()),
+    }
+}
+
+pub fn replica_volume_warning(spec: &StoredSpec) -> Option<String> {
+    if let Some(volume) = unconfirmed_shared_writes(spec).first() {
+        return Some(format!(
+            "replicas on the same node all write to volume \"{volume}\", which corrupts a database, and replicas on different nodes each \
+             have their own copy; {PER_REPLICA}"
+        ));
+    }
+    let volume = mounted_by_all(spec).next()?;
+    Some(format!(
+        "volume \"{volume}\" is local to each node, so replicas on different nodes each have their own copy; {PER_REPLICA}"
+    ))
+}
+
+/// The volumes that all replicas write to, unless the service says that this is intended.
+pub fn unconfirmed_shared_writes(spec: &StoredSpec) -> Vec<&str> {
+    let is_intended = spec.labels.get(SHARES_VOLUMES).is_some_and(|value| yes_or_no(value) == Some(true));
+    if is_intended { Vec::new() } else { written_by_all(spec) }
+}
+
+fn written_by_all(spec: &StoredSpec) -> Vec<&str> {
+    let mut volumes = Vec::from_iter(mounted_by_all(spec));
+    if !volumes.is_empty() {
+        let mounts = parse_stored(spec).task.container.mounts;
+        volumes.retain(|volume| mounts.iter().any(|mount| mount.source == *volume && !mount.read_only));
+    }
+    volumes
+}
+
+/// Empty unless the service has several replicas.
+fn mounted_by_all(spec: &StoredSpec) -> impl Iterator<Item = &str> {
+    let has_several = matches!(spec.mode, ServiceMode::Replicated { replicas: 2.. });
+    let name = |source: &str, slot| volume_name(source, &spec.name, Id::from_random([0; 16]), slot);
+    // The name is the same in every slot unless it is a template that depends on the slot.
+    let is_same = move |source: &&str| name(source, 1).is_some() && name(source, 1) == name(source, 2);
+    spec.local_volumes.iter().map(String::as_str).filter(move |source| has_several && is_same(source))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::read_service;
+    use serde_json::{Value, json};
+
+    fn spec(replicas: u32, source: &str, is_read_only: bool, labels: Value) -> StoredSpec {
+        let mount =
+            json!({ "Type": "volume", "Source": source, "Target": "/data", "ReadOnly": is_read_only });
+        let document = json!({
+            "Name": "db", "Labels": labels, "Mode": { "Replicated": { "Replicas": replicas } },
+            "TaskTemplate": { "ContainerSpec": { "Image": "db", "Mounts": [mount] } },
+        });
+        read_service(&format!("{document}"), None, &"db".parse().unwrap(), None, &|_| None).unwrap().spec
+    }
+
+    #[test]
+    fn replicas_with_one_volume_name_get_a_warning() {
+        let warning = |replicas, source, is_read_only| {
+            replica_volume_warning(&spec(replicas, source, is_read_only, json!({})))
+        };
+        for source in ["data", "{{.Service.Name}}"] {
+            assert!(warning(2, source, false).unwrap().contains("corrupts"));
+        }
+        assert!(!warning(2, "data", true).unwrap().contains("corrupts"));
+        for (replicas, source) in [(1, "data"), (2, "data-{{.Task.Slot}}"), (2, "{{.Task.ID}}")] {
+            assert_eq!(warning(replicas, source, false), None);
+        }
+    }
+
+    #[test]
+    fn volume_with_backups_gets_a_second_writer_only_with_the_label() {
+        let backed_up = |replicas| spec(replicas, "data", false, json!({ "swarm.backup.data": "@daily" }));
+        for before in [None, Some(backed_up(0)), Some(backed_up(1))] {
+            assert!(check_replica_writes(&backed_up(2), before.as_ref()).is_err());
+        }
+        let shared = spec(2, "data", false, json!({ "swarm.backup.data": "@daily", SHARES_VOLUMES: "true" }));
+        let without_backups = spec(2, "data", false, json!({}));
+        for before in [shared, without_backups] {
+            assert!(check_replica_writes(&before, Some(&backed_up(1))).is_ok());
+            assert!(check_replica_writes(&backed_up(3), Some(&before)).is_ok(), "it is shared already");
+        }
+    }
+}
