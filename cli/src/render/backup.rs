@@ -101,7 +101,7 @@ impl BackupState {
         let text = match standing.last_ms.map(|last_ms| age(last_ms, now_ms)) {
             None => status.to_owned(),
             Some(age) if standing.health() == BackupHealth::Current => age,
-            Some(age) => format!("{status}, last {age}"),
+            Some(age) => format!("{status}, last success {age}"),
         };
         Self {
             status,

@@ -4,9 +4,7 @@ use super::anonymous_volumes::hidden_volume;
 use super::unhealthy_jobs::{job_problems, last_result};
 use crate::rpc::backup_status::volume_trouble;
 use std::time::Duration;
-use swarm_health::{
-    ClusterFinding, RestartedTask, ServiceFacts, ServiceTrouble, service_down, waiting_canaries_note,
-};
+use swarm_health::{ClusterFinding, RestartedTask, ServiceFacts, ServiceTrouble, service_down};
 use swarm_model::{
     FailureReason, Service, ServiceMode, ServiceUpdate, Severity, SlotResult, Task, TaskState, TaskStatus,
     is_step_job,
@@ -65,14 +63,6 @@ pub fn unexplained_outages(state: &State, known: &[ClusterFinding], now_ms: u64)
         .filter(|service| is_down(state, service, now_ms) && !is_explained(service))
         .map(describe)
         .collect()
-}
-
-pub fn canary_notes(state: &State, now_ms: u64) -> Vec<String> {
-    let note = |service: &Service| {
-        let waited_ms = now_ms.saturating_sub(service.promotable_since_ms()?);
-        Some(waiting_canaries_note(service.spec.name.as_str(), waited_ms))
-    };
-    state.services().filter_map(note).collect()
 }
 
 fn failed_hook(service: &Service) -> Option<ServiceTrouble> {

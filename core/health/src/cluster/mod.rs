@@ -23,7 +23,7 @@ pub use jobs::{JOB_FAILED, JobProblem};
 pub use releases::ReleaseFacts;
 pub use services::{
     SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble, service_down,
-    waiting_canaries_note,
+    shared_writes_note, slow_start_note, waiting_canaries_note,
 };
 use services::{scheduling_paused, unhealthy_service};
 use swarm_model::{NodeId, NodeState};

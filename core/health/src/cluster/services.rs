@@ -236,6 +236,19 @@ pub fn waiting_canaries_note(name: &str, waited_ms: u64) -> String {
     )
 }
 
+pub fn shared_writes_note(name: &str, volume: &str, host: &str) -> String {
+    format!(
+        "several tasks of service \"{name}\" write to volume \"{volume}\" on {host}, which corrupts a database; if the program can share its \
+         files, give the service the label swarm.share-volumes=true"
+    )
+}
+
+/// `explanation` is the node's, and may be empty.
+pub fn slow_start_note(name: &str, host: &str, waited_ms: u64, explanation: &str) -> String {
+    let why = if explanation.is_empty() { String::new() } else { format!(": {explanation}") };
+    format!("a task of service \"{name}\" has been starting on {host} for {}{why}", approximate_ms(waited_ms))
+}
+
 pub(super) fn scheduling_paused() -> Finding {
     Finding {
         what: "Scheduling is paused.".to_string(),
@@ -289,7 +302,7 @@ fn fix_for_failure(name: &str, host: &str, failure: Option<FailureReason>) -> St
         }
         Some(FailureReason::NoHttpResponse) => {
             format!(
-                "Serve HTTP without TLS on 0.0.0.0 at the route's target port. Check the logs with `{logs}`."
+                "Make the program respond to HTTP requests, without TLS, on 0.0.0.0 at the route's target port. Check the logs with `{logs}`."
             )
         }
         Some(FailureReason::OutOfMemory) => {

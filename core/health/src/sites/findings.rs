@@ -4,7 +4,7 @@ use super::problem::{Cause, Problem, RouteState};
 use super::{
     ConnectFailure, EdgeFacts, FIRST_START_MS, HostFacts, MAX_NAMED, RoutedService, SiteFacts, abridge,
 };
-use crate::cluster::MISSING;
+use crate::cluster::{MISSING, QUORUM_LOST};
 use crate::firewall::open_to_everybody;
 use crate::{ClusterFinding, Finding, PASSING_MS, Severity, merge, name_some};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -85,8 +85,10 @@ impl SiteFacts {
         };
         let cut_off: BTreeSet<NodeId> =
             others.iter().filter(cuts_off).flat_map(ClusterFinding::nodes).map(|node| node.id).collect();
+        // Without a quorum, no node can be marked as missing.
+        let has_no_quorum = others.iter().any(|merged| merged.finding.code == QUORUM_LOST);
         let tasks = self.services.iter_mut().flat_map(|service| &mut service.ready);
-        for task in tasks.filter(|task| cut_off.contains(&task.node.id)) {
+        for task in tasks.filter(|task| has_no_quorum || cut_off.contains(&task.node.id)) {
             task.failures.retain(|_, failure| *failure == ConnectFailure::Refused);
         }
     }
@@ -102,7 +104,7 @@ impl Patience {
     pub fn delay_ms(&self, finding: &Finding) -> u64 {
         let has_no_task = finding.code == Cause::NoReadyTask.code();
         let is_refused = finding.code == Cause::StartingTargetRefuses.code();
-        if (has_no_task || is_refused) && self.new_services.contains(&finding.object) {
+        if is_refused && self.new_services.contains(&finding.object) {
             FIRST_START_MS
         } else if has_no_task {
             PASSING_MS
@@ -153,7 +155,7 @@ fn impact(cause: Cause, severity: Severity, sites: &str) -> String {
             Severity::Risk => format!("None yet. HTTPS for {sites} stops working at the expiry."),
         },
         Cause::ServerErrors => match severity {
-            Severity::Broken => format!("Most requests for {sites} fail."),
+            Severity::Broken => format!("Most or all requests for {sites} fail."),
             Severity::Risk => format!("All requests for {sites} may fail; there were too few to be sure."),
         },
         Cause::NoReadyTask | Cause::StartingTargetRefuses | Cause::TargetRefuses | Cause::TargetSilent => {

@@ -95,7 +95,13 @@ impl SiteFacts {
         let hosts = self.edges.iter().filter(is_unchecked).map(|edge| edge.node.hostname.as_str());
         let hosts = name_some(hosts, MAX_NAMED);
         let proxies = (!hosts.is_empty()).then(|| format!("the routes on {hosts}"));
-        proxies.into_iter().chain(self.unchecked_names()).collect()
+        let starting = self
+            .services
+            .iter()
+            .filter(|service| service.is_new && service.ready.is_empty() && service.wanted > 0);
+        let starting = name_some(starting.map(|service| service.name.as_str()), MAX_NAMED);
+        let starting = (!starting.is_empty()).then(|| format!("the sites of {starting} (still starting)"));
+        proxies.into_iter().chain(starting).chain(self.unchecked_names()).collect()
     }
 
     fn login_symptom(&self, route: &HttpRoute, problem: Problem) -> Symptom {

@@ -17,7 +17,7 @@ const WAIT_OR_CHECK_PORT: &str = "Unless the program is still starting, set the 
 const CHECK_PATH: &str = "The task may be overloaded, or packets between the nodes are lost. Also check the route's target \
     port, and that the program does not listen only on localhost.";
 
-/// A new service may take this long to pull its image and start, before its site counts as down.
+/// A new service may take this long to listen on its port.
 pub const FIRST_START_MS: u64 = 60_000;
 
 #[derive(Debug, Clone)]
@@ -26,7 +26,7 @@ pub struct RoutedService {
     pub routes: Vec<HttpRoute>,
     /// How many tasks should run.
     pub wanted: usize,
-    /// True during [`FIRST_START_MS`], unless it has run well or a task has failed.
+    /// True during [`FIRST_START_MS`] and during its first release, unless it has run well or a task has failed.
     pub is_new: bool,
     pub ready: Vec<ReadyTask>,
     /// The tasks that are not ready yet, each with its node's explanation. Edge nodes try them only while no task is ready.
@@ -116,7 +116,8 @@ impl RoutedService {
             return Problem::warning(format!("Service \"{name}\" is scaled to zero, so requests get a 503."));
         }
         let reason = format!("Service \"{name}\" has no ready task.");
-        Problem::new(Cause::NoReadyTask, RouteState::Pending, reason, CHECK_TASKS)
+        let cause = (!self.is_new).then_some(Cause::NoReadyTask);
+        Problem { cause, ..Problem::new(Cause::NoReadyTask, RouteState::Pending, reason, CHECK_TASKS) }
     }
 
     fn unreachable(&self, task: &ReadyTask, port: u16, failure: &ConnectFailure) -> Problem {

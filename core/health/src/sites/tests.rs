@@ -200,6 +200,8 @@ fn problems_of_tasks_are_omitted_if_another_finding_explains_them() {
     assert_eq!(codes(&facts), ["route-target-silent"]);
     let down = ClusterFinding::from(Finding::on(&node(2), "node-down", Severity::Broken));
     assert!(facts.clone().findings(&[down]).is_empty());
+    let no_quorum = Finding::new(crate::cluster::QUORUM_LOST, Severity::Broken);
+    assert!(facts.clone().findings(&[no_quorum.into()]).is_empty());
 
     facts.services[0].ready.clear();
     assert_eq!(codes(&facts), ["route-no-task"]);
@@ -512,5 +514,8 @@ fn first_start_and_restart_get_time_before_they_are_listed() {
     let no_task = facts.clone().findings(&[]).remove(0).finding;
     assert_eq!((state_of(&facts), facts.patience().delay_ms(&no_task)), (SiteState::Down, 20_000));
     facts.services[0].is_new = true;
-    assert_eq!((state_of(&facts), facts.patience().delay_ms(&no_task)), (SiteState::Starting, 60_000));
+    assert_eq!((state_of(&facts), codes(&facts)), (SiteState::Starting, vec![]));
+    assert_eq!(facts.unchecked_parts()[0], "the sites of web (still starting)");
+    let refused = Finding { code: "route-target-refused".into(), ..no_task };
+    assert_eq!(facts.patience().delay_ms(&refused), 60_000);
 }

@@ -180,7 +180,7 @@ fn not_inherited(old: &Node, successor: &Node) -> Vec<String> {
     let is_back = successor.role == Role::Manager && *host == old.hostname;
     if old.role == Role::Manager && !is_back {
         warnings.push(format!(
-            "{} was a manager; give the cluster another with `swarmctl node promote NODE`",
+            "{} was a manager; give the cluster another with `swarmctl host add --role manager` or `swarmctl node promote NODE`",
             old.hostname
         ));
     }

@@ -189,7 +189,10 @@ impl Evidence {
                 BackendProtocol::Http1 => "serve HTTP without TLS there, or set `backend: h2c` for gRPC",
                 BackendProtocol::H2c => "serve HTTP/2 without TLS there, or remove `backend: h2c`",
             },
-            ProbeFailure::NotListening | ProbeFailure::OtherPort(_) | ProbeFailure::TimedOut => {
+            ProbeFailure::TimedOut => {
+                "check why the program does not respond, or set healthcheck.start_period for a slow start"
+            }
+            ProbeFailure::NotListening | ProbeFailure::OtherPort(_) => {
                 "correct the route's port, or set healthcheck.start_period for a slow start"
             }
         }

@@ -7,8 +7,9 @@ use crate::rpc::api::logins::{rejected_logins, try_logins};
 use crate::rpc::api::node;
 use crate::rpc::health::{Probe, choose_firewall_commands, host_loss_notes};
 use crate::rpc::node_requests::{AskFailed, ask};
+use crate::rpc::service_notes::service_notes;
 use crate::rpc::unhealthy_releases::release_notes;
-use crate::rpc::unhealthy_services::{canary_notes, details_of_failure};
+use crate::rpc::unhealthy_services::details_of_failure;
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -78,7 +79,7 @@ pub async fn examine(
     notes.extend(ctx.replica.read(|state| encryption_note(state.cluster()?, state.nodes())));
     notes.extend(ctx.replica.read(|state| failed_switch_note(state.cluster()?)));
     notes.extend(ctx.replica.read(|state| release_notes(state, now_ms())));
-    notes.extend(ctx.replica.read(|state| canary_notes(state, now_ms())));
+    notes.extend(ctx.replica.read(|state| service_notes(state, now_ms())));
     notes.extend(ctx.replica.read(|state| anonymous_volume_notes(state, &kept_volumes)));
     notes.extend(ctx.replica.read(|state| unprotected_note(&unprotected_volumes(state))));
     if wanted.is_empty() {

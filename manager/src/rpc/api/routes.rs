@@ -1,7 +1,7 @@
 //! Lists HTTP routes, and decides whether the cluster can serve those of a spec.
 
 use crate::rpc::ManagerContext;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_deployer::StackScope;
 use swarm_health::name_some;
 use swarm_model::{HttpRoute, LOGIN_LEVEL, NodeState, ROUTES_LEVEL, Service, ServiceId, StoredSpec};
@@ -21,7 +21,7 @@ pub fn list(ctx: &ManagerContext, scope: &StackScope) -> v1::ListRoutesResponse 
 
 fn listed_routes(state: &State, scope: &StackScope) -> Vec<v1::ListedRoute> {
     let settings = state.http_settings();
-    let ready = count_ready_targets(state, now_ms());
+    let ready = ready_targets(state, now_ms());
     let mut listed = Vec::new();
     for (route, service) in state.routes().into_iter().filter(|(_, service)| scope.includes(&service.stack)) {
         listed.push(v1::ListedRoute {
@@ -30,24 +30,32 @@ fn listed_routes(state: &State, scope: &StackScope) -> Vec<v1::ListedRoute> {
             service: service.id.to_string(),
             service_name: service.spec.name.to_string(),
             stack: service.stack.as_deref().unwrap_or_default().to_owned(),
-            ready_tasks: route.target().and_then(|port| ready.get(&(service.id, port)).copied()).unwrap_or(0),
+            ready_tasks: route.target().map_or(0, |port| count_serving(&ready, service, port)),
         });
     }
     listed
 }
 
-/// The number of ready tasks for each service and target port.
-fn count_ready_targets(state: &State, now_ms: u64) -> BTreeMap<(ServiceId, u16), u32> {
-    let mut counts = BTreeMap::new();
-    let Some(ingress) = state.ingress() else { return counts };
+/// The target ports of each ready task.
+type ReadyTargets = BTreeMap<ServiceId, Vec<BTreeSet<u16>>>;
+
+fn ready_targets(state: &State, now_ms: u64) -> ReadyTargets {
+    let mut targets = ReadyTargets::new();
+    let Some(ingress) = state.ingress() else { return targets };
     for endpoint in state.endpoints_on(&ingress.id).filter(|endpoint| endpoint.readiness.is_ready()) {
         let is_up = state.node(&endpoint.node).is_some_and(|node| !is_node_lost(node, now_ms));
         let Some(target) = endpoint.route_target.as_ref().filter(|_| is_up) else { continue };
-        for port in &target.ports {
-            *counts.entry((target.service, *port)).or_default() += 1;
-        }
+        targets.entry(target.service).or_default().push(target.ports.iter().copied().collect());
     }
-    counts
+    targets
+}
+
+/// While a route's port changes, a task of the earlier version serves at a port that no route has any longer.
+fn count_serving(ready: &ReadyTargets, service: &Service, port: u16) -> u32 {
+    let current = service.spec.route_ports();
+    let tasks = ready.get(&service.id).into_iter().flatten();
+    let serving = tasks.filter(|ports| ports.contains(&port) || !ports.is_subset(&current));
+    serving.count().try_into().unwrap_or(u32::MAX)
 }
 
 pub fn urls(state: &State, service: &Service) -> Vec<String> {

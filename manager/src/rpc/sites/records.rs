@@ -150,7 +150,8 @@ fn routed_service(state: &State, service: &Service, now_ms: u64) -> RoutedServic
 
 fn is_new(state: &State, service: &Service, now_ms: u64) -> bool {
     let has_failed = |task: &Task| task.status.failures > 0 || task.status.state == TaskState::Failed;
-    now_ms.abs_diff(service.created_ms) < FIRST_START_MS
+    let is_recent = now_ms.abs_diff(service.created_ms) < FIRST_START_MS;
+    (is_recent || state.release_involving(service).is_some())
         && !service.is_good
         && service.previous.is_none()
         && !state.tasks_of(&service.id).any(has_failed)

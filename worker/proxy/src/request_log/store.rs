@@ -20,6 +20,8 @@ const MAX_FORMER_TASKS: usize = 256;
 const MAX_RESULTS: usize = 20;
 /// A client that leaves after waiting this long for the head of a response has met a task that hangs.
 const GIVE_UP: Duration = Duration::from_secs(10);
+/// Managers request this path regularly. These requests would fill the log of a quiet site.
+const NAME_CHECK_PATH: &str = "/.well-known/acme-challenge/swarmd-";
 
 type Tasks = BTreeMap<Ipv4Addr, Arc<TaskIdentity>>;
 
@@ -220,6 +222,12 @@ impl RouteLog {
         let is_of_site = has_failed || outcome.task.is_some() || !has_target;
         if is_of_site && service.is_some() && service == log.ownership.service {
             log.history.record(now_ms(), outcome.latency.unwrap_or(duration), has_failed);
+        }
+        if status == http::StatusCode::OK
+            && outcome.task.is_none()
+            && outcome.path().starts_with(NAME_CHECK_PATH)
+        {
+            return;
         }
         let ring = if has_failed { &mut log.failed } else { &mut log.others };
         let mut text = ring.keep_newest(log.capacity - 1).unwrap_or_default();

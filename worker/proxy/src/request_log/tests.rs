@@ -199,6 +199,16 @@ fn client_that_gives_up_on_a_task_that_hangs_counts_as_a_failure() {
 }
 
 #[test]
+fn name_checks_of_managers_are_not_logged() {
+    let routes = routes();
+    let own = swarm_model::HttpChallenge::of_cluster(swarm_model::Id::from_random([1; 16])).token;
+    for token in [own.as_str(), "of-ca"] {
+        record(&routes, &outcome(&format!("a.test/.well-known/acme-challenge/{token}"), 200, None));
+    }
+    assert_eq!(paths(&routes, all()), ["/.well-known/acme-challenge/of-ca"]);
+}
+
+#[test]
 fn history_counts_failures_and_does_not_pass_to_the_next_service() {
     let routes = routes();
     let counted = |owner: u8| {
