@@ -88,6 +88,7 @@ mod service_engines;
 mod service_files;
 mod service_logs;
 mod service_macvlan;
+mod service_notes;
 mod service_updates;
 mod services;
 mod shared_storage;

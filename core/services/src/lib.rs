@@ -21,6 +21,7 @@ mod compare;
 mod container;
 mod data_changes;
 mod data_guard;
+mod databases;
 mod derived_job;
 mod document;
 mod engine_errors;

@@ -1,8 +1,8 @@
 //! Finds the volumes that several replicas of a service mount by the same name.
 //!
-//! Replicas on one node then write to the same files. That suits a directory of uploads, and destroys a database. Nothing in a spec tells
-//! them apart, so the service has to say which it is.
+//! Replicas on one node then write to the same files. That suits a directory of uploads, and destroys a database.
 
+use crate::databases::holds_database;
 use crate::document::parse_stored;
 use alloc::format;
 use alloc::string::String;
@@ -24,20 +24,24 @@ pub struct SharedWrites {
     volume: String,
 }
 
-/// Rejects a second writer of a volume with backups. Other volumes get only [`replica_volume_warning`], because stack files of Docker Swarm
-/// share volumes without a label.
+/// Rejects a second writer of a volume that has backups or holds a known database. Other volumes get only [`replica_volume_warning`],
+/// because stack files of Docker Swarm share volumes without a label.
 pub fn check_replica_writes(after: &StoredSpec, before: Option<&StoredSpec>) -> Result<(), SharedWrites> {
-    let is_new = |volume: &&str| before.is_none_or(|before| !written_by_all(before).contains(volume));
-    let mut volumes =
-        unconfirmed_shared_writes(after).into_iter().filter(|volume| after.backups.contains_key(*volume));
-    match volumes.find(is_new) {
+    let shared_already = before.filter(|before| may_share_node(before) || !may_share_node(after));
+    let shared_already = shared_already.map(written_by_all).unwrap_or_default();
+    let is_guarded = |volume: &str| {
+        after.backups.contains_key(volume)
+            || (may_share_node(after) && holds_database(&parse_stored(after).task.container, volume))
+    };
+    let mut volumes = unconfirmed_shared_writes(after).into_iter();
+    match volumes.find(|volume| !shared_already.contains(volume) && is_guarded(volume)) {
         Some(volume) => Err(SharedWrites { service: format!("{}", after.name), volume: volume.into() }),
         None => Ok(()),
     }
 }
 
 pub fn replica_volume_warning(spec: &StoredSpec) -> Option<String> {
-    if let Some(volume) = unconfirmed_shared_writes(spec).first() {
+    if let Some(volume) = unconfirmed_shared_writes(spec).first().filter(|_| may_share_node(spec)) {
         return Some(format!(
             "replicas on the same node all write to volume \"{volume}\", which corrupts a database, and replicas on different nodes each \
              have their own copy; {PER_REPLICA}"
@@ -53,6 +57,10 @@ pub fn replica_volume_warning(spec: &StoredSpec) -> Option<String> {
 pub fn unconfirmed_shared_writes(spec: &StoredSpec) -> Vec<&str> {
     let is_intended = spec.labels.get(SHARES_VOLUMES).is_some_and(|value| yes_or_no(value) == Some(true));
     if is_intended { Vec::new() } else { written_by_all(spec) }
+}
+
+fn may_share_node(spec: &StoredSpec) -> bool {
+    spec.placement.most_on_node != Some(1)
 }
 
 fn written_by_all(spec: &StoredSpec) -> Vec<&str> {
@@ -80,8 +88,11 @@ mod tests {
     use serde_json::{Value, json};
 
     fn spec(replicas: u32, source: &str, is_read_only: bool, labels: Value) -> StoredSpec {
-        let mount =
-            json!({ "Type": "volume", "Source": source, "Target": "/data", "ReadOnly": is_read_only });
+        spec_at(replicas, source, "/data", is_read_only, labels)
+    }
+
+    fn spec_at(replicas: u32, source: &str, target: &str, is_read_only: bool, labels: Value) -> StoredSpec {
+        let mount = json!({ "Type": "volume", "Source": source, "Target": target, "ReadOnly": is_read_only });
         let document = json!({
             "Name": "db", "Labels": labels, "Mode": { "Replicated": { "Replicas": replicas } },
             "TaskTemplate": { "ContainerSpec": { "Image": "db", "Mounts": [mount] } },
@@ -101,6 +112,22 @@ mod tests {
         for (replicas, source) in [(1, "data"), (2, "data-{{.Task.Slot}}"), (2, "{{.Task.ID}}")] {
             assert_eq!(warning(replicas, source, false), None);
         }
+    }
+
+    #[test]
+    fn database_gets_no_second_writer_on_its_node() {
+        let database = |replicas, most_on_node| {
+            let mut spec = spec_at(replicas, "data", "/var/lib/mysql", false, json!({}));
+            spec.placement.most_on_node = most_on_node;
+            spec
+        };
+        let apart = database(3, Some(1));
+        for before in [None, Some(&database(1, None)), Some(&apart)] {
+            assert!(check_replica_writes(&database(2, None), before).is_err());
+            assert!(check_replica_writes(&apart, before).is_ok());
+        }
+        assert!(check_replica_writes(&database(3, None), Some(&database(2, None))).is_ok());
+        assert!(!replica_volume_warning(&apart).unwrap().contains("corrupts"));
     }
 
     #[test]
