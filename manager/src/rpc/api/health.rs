@@ -85,7 +85,7 @@ pub async fn examine(
     if wanted.is_empty() {
         notes.extend(ctx.replica.read(|state| host_loss_notes(state, probe.sites.as_ref(), now_ms())));
     }
-    ctx.health.complete(ctx, &mut findings, probe);
+    ctx.health.complete(ctx, &mut findings, probe, wanted.is_empty());
     choose_firewall_commands(ctx, &mut findings).await;
     for (why, mut nodes) in not_possible {
         nodes.retain(|node| is_wanted(&node.id) && !dead.contains(&node.id));

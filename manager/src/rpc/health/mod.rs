@@ -79,15 +79,26 @@ impl ClusterHealth {
         let answers = Answers { answered: newer.keys().copied().collect(), silent };
         let mut reports = ctx.findings.all(Instant::now());
         reports.extend(newer);
-        let ClusterReport { findings, dead } = self.run_check(ctx, &reports, &answers);
+        let facts = facts(ctx, &reports, &answers);
+        let ClusterReport { findings, dead } = self.check.lock().check(&facts, &answers);
         reports.retain(|node, _| is_selected(node));
         (merge(findings, reports.into_values().flatten().collect(), &dead), dead)
     }
 
     /// Adds the remaining findings to those of [`Self::examined`]. The list keeps them too, so that all views agree with `doctor`.
-    pub fn complete(&self, ctx: &ManagerContext, findings: &mut Vec<ClusterFinding>, probe: Probe) {
-        // `findings` may be only those of some nodes.
-        let others = [findings.as_slice(), &self.unprobed.lock()].concat();
+    ///
+    /// `has_all_nodes` is false if only some nodes were examined. The earlier findings of the others then help to explain the probe's.
+    pub fn complete(
+        &self,
+        ctx: &ManagerContext,
+        findings: &mut Vec<ClusterFinding>,
+        probe: Probe,
+        has_all_nodes: bool,
+    ) {
+        let mut others = findings.clone();
+        if !has_all_nodes {
+            others.extend_from_slice(&self.unprobed.lock());
+        }
         let probed = self.probes.record(probe, &others);
         findings.extend(probed);
         self.add_passing(ctx, findings, 0);
@@ -106,10 +117,7 @@ impl ClusterHealth {
 
     /// Rebuilds the list from the reports that nodes have sent on their own. Queries no node.
     fn refresh(&self, ctx: &ManagerContext) {
-        let reports = ctx.findings.all(Instant::now());
-        let ClusterReport { findings: cluster_findings, dead } =
-            self.run_check(ctx, &reports, &Answers::default());
-        let mut findings = merge(cluster_findings, reports.into_values().flatten().collect(), &dead);
+        let (mut findings, dead) = self.examined(ctx, BTreeMap::new(), BTreeSet::new(), |_| true);
         self.unprobed.lock().clone_from(&findings);
         findings.extend(self.probes.findings());
         self.add_passing(ctx, &mut findings, PASSING_MS);
@@ -122,16 +130,6 @@ impl ClusterHealth {
             }
             changed
         });
-    }
-
-    fn run_check(
-        &self,
-        ctx: &ManagerContext,
-        reports: &BTreeMap<NodeId, Vec<Finding>>,
-        answers: &Answers,
-    ) -> ClusterReport {
-        let facts = facts(ctx, reports, answers);
-        self.check.lock().check(&facts, answers)
     }
 }
 
