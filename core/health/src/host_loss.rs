@@ -27,7 +27,7 @@ pub struct ServiceOnOneHost {
     pub recovery: Recovery,
 }
 
-/// What happens to a service after the loss of its host.
+/// The effect of a host's loss on a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Recovery {
     WaitsForVolume,

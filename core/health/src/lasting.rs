@@ -11,7 +11,7 @@ pub struct LastingFindings(Vec<Seen>);
 
 #[derive(Debug, Clone)]
 struct Seen {
-    /// Its `since_ms` is the time of the first reading that had it.
+    /// `since_ms` is the time of the first reading that had it.
     merged: ClusterFinding,
     is_listed: bool,
 }

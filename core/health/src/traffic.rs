@@ -19,7 +19,7 @@ pub struct RequestCounts {
     pub latencies: BTreeMap<u32, u64>,
 }
 
-/// What the proxies of one node have counted. The times are by the node's clock.
+/// The counts of one node's proxies. The times are by the node's clock.
 #[derive(Debug, Clone, Default)]
 pub struct NodeHistory {
     pub now_ms: u64,

@@ -17,7 +17,7 @@ mod slow {
     }
 
     #[test]
-    fn blocked_site_is_in_top_events_and_metrics_with_the_fix_for_its_firewall() {
+    fn blocked_site_is_in_top_events_and_metrics() {
         scenario(Setup::hosts(2), |w| {
             let cluster = Cluster::form(w, 1)?;
             let h1 = w.host(1);

@@ -74,21 +74,15 @@ impl References {
         let container = &mut spec.task.container;
         let mut secrets = Vec::new();
         for given in &additions.secrets {
-            let found = find(&self.secrets, &given.source)
-                .ok_or_else(|| not_found("secret", &given.source, list_help::SECRETS))?;
-            let Named { id, name } = found;
-            let file = target(given, found);
-            secrets.push(SecretReference { id: id.clone(), name: name.clone(), file, ..Default::default() });
+            let (id, name, file) = resolve_file(&self.secrets, given, "secret", list_help::SECRETS)?;
+            secrets.push(SecretReference { id, name, file, ..Default::default() });
         }
         let key = |used: &SecretReference| format!("secret target {}", used.file.name);
         upsert_distinct(&mut container.secrets, &secrets, |a, b| a.file.name == b.file.name, key)?;
         let mut configs = Vec::new();
         for given in &additions.configs {
-            let found = find(&self.configs, &given.source)
-                .ok_or_else(|| not_found("config", &given.source, list_help::CONFIGS))?;
-            let Named { id, name } = found;
-            let file = target(given, found);
-            configs.push(ConfigReference { id: id.clone(), name: name.clone(), file, ..Default::default() });
+            let (id, name, file) = resolve_file(&self.configs, given, "config", list_help::CONFIGS)?;
+            configs.push(ConfigReference { id, name, file, ..Default::default() });
         }
         let key = |used: &ConfigReference| format!("config target {}", used.file.name);
         upsert_distinct(&mut container.configs, &configs, |a, b| a.file.name == b.file.name, key)
@@ -136,9 +130,16 @@ fn is_named(id: &str, name: &str, given: &str) -> bool {
     name.eq_ignore_ascii_case(given) || (given.len() >= SHORT_ID && id.starts_with(given))
 }
 
-fn target(given: &FileUse, found: &Named) -> SecretOrConfigTarget {
-    let name = if given.target.name.is_empty() { &found.name } else { &given.target.name };
-    SecretOrConfigTarget { name: name.clone(), ..given.target.clone() }
+/// Returns the ID and the name of a secret or config, and its target in the container.
+fn resolve_file(
+    all: &[Named],
+    given: &FileUse,
+    kind: &str,
+    help: &str,
+) -> Result<(String, String, SecretOrConfigTarget), CliError> {
+    let Named { id, name } = find(all, &given.source).ok_or_else(|| not_found(kind, &given.source, help))?;
+    let path = if given.target.name.is_empty() { name } else { &given.target.name };
+    Ok((id.clone(), name.clone(), SecretOrConfigTarget { name: path.clone(), ..given.target.clone() }))
 }
 
 fn not_found(kind: &str, given: &str, help: &str) -> CliError {

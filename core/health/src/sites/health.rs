@@ -1,7 +1,7 @@
 //! Concludes whether each site is up.
 
 use super::problem::{Cause, Problem, RouteState};
-use super::{EdgeFacts, EdgeReport, MAX_NAMED, ReadyTask, RoutedService, SiteFacts};
+use super::{EdgeFacts, EdgeReport, MAX_NAMED, ReadyTask, RoutedService, SiteFacts, may_serve};
 use crate::name_some;
 use alloc::format;
 use alloc::string::String;
@@ -14,12 +14,12 @@ pub enum SiteState {
     Up,
     /// Some requests or clients may fail.
     Degraded,
-    /// Its certificate is being ordered, or its service is starting for the first time.
+    /// The certificate is being ordered, or the service is starting for the first time.
     Starting,
     /// It was not checked yet, or no edge node has responded.
     Unknown,
     Down,
-    /// Its service is scaled to zero.
+    /// The service is scaled to zero.
     Stopped,
 }
 
@@ -77,7 +77,7 @@ impl SiteFacts {
             self.server_errors(route).filter(|_| !service.ready.is_empty() || route.target().is_none());
         let symptoms =
             of_logins.chain(errors.map(error_symptom)).chain(of_host).chain(of_target).chain(of_edges);
-        // Of equal states the last one wins, so causes follow their effects.
+        // `max_by_key` picks the last of equal states, so each cause is listed after its effects.
         let (state, reason) =
             symptoms.max_by_key(|(state, _)| *state).unwrap_or((SiteState::Up, String::new()));
         let validity = self.hosts.get(&route.host).and_then(|host| host.certificate.validity());
@@ -115,9 +115,9 @@ impl SiteFacts {
         let worst = self.edge_problems().into_iter().max_by_key(|problem| problem.state);
         let mut serving = self.edges.iter().filter(|edge| edge.report == EdgeReport::Serves).peekable();
         if serving.peek().is_none() {
-            let may_serve =
+            let might_be_up =
                 self.edges.iter().any(|edge| matches!(edge.report, EdgeReport::Behind | EdgeReport::Silent));
-            return Some((if may_serve { SiteState::Unknown } else { SiteState::Down }, worst?.reason));
+            return Some((if might_be_up { SiteState::Unknown } else { SiteState::Down }, worst?.reason));
         }
         let is_blocked =
             |edge: &&EdgeFacts| !edge.closed_ports.is_empty() && !self.do_clients_bypass_firewall(edge);
@@ -151,7 +151,7 @@ fn target_symptom(service: &RoutedService, route: &HttpRoute, callers: usize) ->
     let fails = |task: &ReadyTask| {
         task.failures
             .iter()
-            .any(|(port, failure)| service.may_serve(*port, target) && failure.affects_all(callers))
+            .any(|(port, failure)| may_serve(&service.routes, *port, target) && failure.affects_all(callers))
     };
     let state = match service.ready.iter().all(fails) {
         true if service.wanted == 0 => SiteState::Stopped,

@@ -24,7 +24,7 @@ use problem::Problem;
 pub use problem::RouteState;
 pub use server_errors::RequestResult;
 use swarm_model::{HttpRoute, HttpSettings, SiteName};
-pub use target::{ConnectFailure, FIRST_START_MS, ReadyTask, RoutedService};
+pub use target::{ConnectFailure, FIRST_START_MS, ReadyTask, RoutedService, may_serve};
 
 /// A text names at most this many nodes or sites, and a finding gives at most this many reasons.
 const MAX_NAMED: usize = 3;

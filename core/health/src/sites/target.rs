@@ -76,6 +76,11 @@ impl ConnectFailure {
     }
 }
 
+/// True if a task's `port` gets the requests for `target`. A task of an earlier version serves at a port that no route has any longer.
+pub fn may_serve(routes: &[HttpRoute], port: u16, target: u16) -> bool {
+    port == target || routes.iter().all(|route| route.target() != Some(port))
+}
+
 impl RoutedService {
     pub fn tasks_mut(&mut self) -> impl Iterator<Item = &mut ReadyTask> {
         self.ready.iter_mut().chain(self.starting.iter_mut().map(|(task, _)| task))
@@ -88,15 +93,10 @@ impl RoutedService {
         }
         let mut problems = Vec::new();
         for task in &self.ready {
-            let failures = task.failures.iter().filter(|(port, _)| self.may_serve(**port, target));
+            let failures = task.failures.iter().filter(|(port, _)| may_serve(&self.routes, **port, target));
             problems.extend(failures.map(|(port, failure)| self.unreachable(task, *port, failure)));
         }
         problems
-    }
-
-    /// A task of an earlier version serves at a port that no route has any longer.
-    pub(super) fn may_serve(&self, port: u16, target: u16) -> bool {
-        port == target || self.routes.iter().all(|route| route.target() != Some(port))
     }
 
     /// A task with a wrong target port never becomes ready.

@@ -4,6 +4,7 @@ use crate::rpc::ManagerContext;
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_deployer::StackScope;
 use swarm_health::name_some;
+use swarm_health::sites::may_serve;
 use swarm_model::{HttpRoute, LOGIN_LEVEL, NodeState, ROUTES_LEVEL, Service, ServiceId, StoredSpec};
 use swarm_os::now_ms;
 use swarm_planner::is_node_lost;
@@ -50,11 +51,10 @@ fn ready_targets(state: &State, now_ms: u64) -> ReadyTargets {
     targets
 }
 
-/// While a route's port changes, a task of the earlier version serves at a port that no route has any longer.
-fn count_serving(ready: &ReadyTargets, service: &Service, port: u16) -> u32 {
-    let current = service.spec.route_ports();
+fn count_serving(ready: &ReadyTargets, service: &Service, target: u16) -> u32 {
     let tasks = ready.get(&service.id).into_iter().flatten();
-    let serving = tasks.filter(|ports| ports.contains(&port) || !ports.is_subset(&current));
+    let serving =
+        tasks.filter(|ports| ports.iter().any(|port| may_serve(&service.spec.routes, *port, target)));
     serving.count().try_into().unwrap_or(u32::MAX)
 }
 

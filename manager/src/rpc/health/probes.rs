@@ -52,7 +52,7 @@ impl Probe {
         Self { began, is_for_doctor: false, sites, images, logins: rejected_logins(ctx) }
     }
 
-    /// What it could not check.
+    /// Names the parts that could not be checked.
     pub fn unchecked(&self) -> Vec<String> {
         let Some(sites) = &self.sites else { return Vec::new() };
         unchecked_sites(&sites.site_health()).map_or_else(|| sites.unchecked_parts(), |sites| vec![sites])
@@ -91,7 +91,7 @@ impl Probes {
             .collect()
     }
 
-    /// What the list of problems does not cover at the moment. `sites` is the result of [`Self::sites`].
+    /// Names the parts that the list of problems does not cover at the moment. `sites` is the result of [`Self::sites`].
     pub fn unchecked(&self, sites: &[SiteHealth]) -> Vec<String> {
         let last = self.last.lock();
         let of_sites =
