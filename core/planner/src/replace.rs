@@ -157,8 +157,18 @@ impl<'v, 'a> Replacer<'v, 'a> {
     /// Takes those tasks out of `Steps::unreplaced` that may not stop yet.
     pub fn keep_called_tasks(&mut self) {
         let mut unreplaced = core::mem::take(&mut self.steps.unreplaced);
-        unreplaced.retain(|task| self.may_drop(task));
+        unreplaced.retain(|task| self.may_drop_unreplaced(task));
         self.steps.unreplaced = unreplaced;
+    }
+
+    /// A replica that its drained node keeps anyway is waiting for another node. A note about callers would hide that reason.
+    fn may_drop_unreplaced(&mut self, task: &Task) -> bool {
+        let node = self.view.state.node(&task.node);
+        let is_kept = node.is_some_and(|node| node.is_drained() && node.keeps_stuck_tasks);
+        if is_kept && !self.view.service.spec.mode.is_global() {
+            return self.absent_nodes.check_callers(task).is_ok();
+        }
+        self.may_drop(task)
     }
 
     /// True if the task may stop without a replacement. Otherwise it is noted as waiting.

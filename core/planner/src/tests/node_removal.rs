@@ -1,5 +1,6 @@
 //! The removal of h1 is forecast, and its drain stops no task that lacks another node.
 
+use super::cut_off::published;
 use super::drains::{on_h1, phases};
 use super::schedules::{ONCE, schedule};
 use super::*;
@@ -148,6 +149,18 @@ fn stuck_replica_is_kept_also_while_its_container_restarts() {
     cluster.fail(cluster.live(1)[0].id);
     cluster.drain_and_keep_stuck_tasks();
     assert!(!cluster.lead());
+    assert_eq!(phases(&cluster, &[]), [(DrainPhase::Stuck, true)]);
+}
+
+#[test]
+fn stuck_replica_is_reported_also_while_a_caller_is_without_its_daemon() {
+    let mut cluster = crowded(3);
+    cluster.create_on_h1(1, published(reserving(4, replicated(1))));
+    cluster.begin_grace(4);
+    cluster.set_availability(4, Availability::Pause);
+    cluster.drain_and_keep_stuck_tasks();
+    cluster.settle_for_now();
+    assert_eq!(cluster.hosts(1), "h1");
     assert_eq!(phases(&cluster, &[]), [(DrainPhase::Stuck, true)]);
 }
 
