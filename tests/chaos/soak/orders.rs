@@ -45,16 +45,17 @@ impl Orders {
 }
 
 struct Restore<'a> {
-    /// The backup's time from the plan. Without its `Z`, it sorts before every instant of that second.
-    backup: &'a str,
+    /// The backup's time from the plan, as in RFC 3339. Without a `Z`, it sorts before every instant of that second.
+    backup: String,
     command: &'a Command,
 }
 
 impl<'a> Restore<'a> {
     fn announced_by(command: &'a Command) -> Option<Self> {
         let Intent::Restore = command.intent else { return None };
-        let backup = command.output.stdout.split(' ').find_map(|word| word.strip_suffix('Z'))?;
-        Some(Self { backup, command })
+        let (before_zone, _) = command.output.stdout.split_once(" UTC")?;
+        let (_, time) = before_zone.rsplit_once(" of ")?;
+        Some(Self { backup: time.replace(' ', "T"), command })
     }
 
     /// A restore may continue after its command has failed.
