@@ -1,6 +1,7 @@
 //! Recognizes the volume of a common database by the directory in which its usual image keeps the data.
 
-use swarm_spec::ContainerSpec;
+use swarm_spec::image::repository;
+use swarm_spec::{ContainerSpec, is_within};
 
 const DATA_DIRECTORIES: [&str; 11] = [
     "/bitnami/mariadb",
@@ -27,17 +28,11 @@ fn is_data_directory(container: &ContainerSpec, target: &str) -> bool {
     let mut configured = container.env.iter().filter_map(|entry| entry.strip_prefix("PGDATA="));
     DATA_DIRECTORIES.iter().any(|directory| is_within(target, directory))
         || configured.any(|directory| is_within(directory, target))
-        || (target == "/data" && IMAGES_WITH_DATA.contains(&short_name(&container.image)))
+        || (target == "/data" && keeps_database_in_data(&container.image))
 }
 
-fn is_within(path: &str, directory: &str) -> bool {
-    path.strip_prefix(directory).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-}
-
-/// The image's name without registry, namespace, tag and digest.
-fn short_name(image: &str) -> &str {
-    let last = image.rsplit('/').next().unwrap_or(image);
-    last.split([':', '@']).next().unwrap_or(last)
+fn keeps_database_in_data(image: &str) -> bool {
+    repository(image).rsplit('/').next().is_some_and(|name| IMAGES_WITH_DATA.contains(&name))
 }
 
 #[cfg(test)]

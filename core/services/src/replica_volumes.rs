@@ -29,12 +29,8 @@ pub struct SharedWrites {
 pub fn check_replica_writes(after: &StoredSpec, before: Option<&StoredSpec>) -> Result<(), SharedWrites> {
     let shared_already = before.filter(|before| may_share_node(before) || !may_share_node(after));
     let shared_already = shared_already.map(written_by_all).unwrap_or_default();
-    let is_guarded = |volume: &str| {
-        after.backups.contains_key(volume)
-            || (may_share_node(after) && holds_database(&parse_stored(after).task.container, volume))
-    };
     let mut volumes = unconfirmed_shared_writes(after).into_iter();
-    match volumes.find(|volume| !shared_already.contains(volume) && is_guarded(volume)) {
+    match volumes.find(|volume| !shared_already.contains(volume) && is_guarded(after, volume)) {
         Some(volume) => Err(SharedWrites { service: format!("{}", after.name), volume: volume.into() }),
         None => Ok(()),
     }
@@ -57,6 +53,11 @@ pub fn replica_volume_warning(spec: &StoredSpec) -> Option<String> {
 pub fn unconfirmed_shared_writes(spec: &StoredSpec) -> Vec<&str> {
     let is_intended = spec.labels.get(SHARES_VOLUMES).is_some_and(|value| yes_or_no(value) == Some(true));
     if is_intended { Vec::new() } else { written_by_all(spec) }
+}
+
+fn is_guarded(spec: &StoredSpec, volume: &str) -> bool {
+    spec.backups.contains_key(volume)
+        || (may_share_node(spec) && holds_database(&parse_stored(spec).task.container, volume))
 }
 
 fn may_share_node(spec: &StoredSpec) -> bool {

@@ -86,14 +86,17 @@ impl Mount {
 
     /// True for a bind mount of ordinary files, as opposed to a device, a socket or the kernel's file systems.
     pub fn is_storage_bind(&self) -> bool {
-        let is_below = |path: &&str| {
-            self.source.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        };
+        let is_below = |path: &&str| is_within(&self.source, path);
         // Some distributions mount disks below `/run/media`.
         let is_system = SYSTEM_PATHS.iter().any(is_below) && !is_below(&"/run/media");
         let is_socket = self.source.rsplit_once('.').is_some_and(|(_, suffix)| suffix == "sock");
         matches!(self.kind, None | Some(MountType::Bind)) && !is_system && !is_socket
     }
+}
+
+/// True if `path` is `directory`, or lies below it.
+pub fn is_within(path: &str, directory: &str) -> bool {
+    path.strip_prefix(directory).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 impl ContainerSpec {
