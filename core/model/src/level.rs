@@ -2,7 +2,7 @@
 
 /// The highest feature level this version knows. It rises with every release that adds commands to the log, because a manager
 /// below the cluster's level could not read them.
-pub const FEATURE_LEVEL: u32 = 12;
+pub const FEATURE_LEVEL: u32 = 13;
 
 /// The first level at which the leader carries out releases.
 pub const RELEASE_RUNS_LEVEL: u32 = 12;
