@@ -22,6 +22,7 @@ impl From<&model::Endpoint> for v1::Endpoint {
             readiness: v1::Readiness::from(endpoint.readiness).into(),
             labels: endpoint.labels.as_deref().map(Into::into),
             is_ipv6_disabled: endpoint.is_ipv6_disabled,
+            is_fallback: endpoint.is_fallback,
             route_target: endpoint.route_target.as_deref().map(Into::into),
         }
     }
@@ -73,6 +74,7 @@ impl TryFrom<v1::Endpoint> for model::Endpoint {
             readiness,
             labels: network_labels(endpoint.labels.as_ref())?,
             is_ipv6_disabled: endpoint.is_ipv6_disabled,
+            is_fallback: endpoint.is_fallback,
             route_target: inner_or_none("route_target", endpoint.route_target)?.map(Arc::new),
         })
     }

@@ -70,7 +70,7 @@ impl TryFrom<v1::ReleaseStep> for ReleaseStep {
 
 impl From<ServiceProgress> for v1::ServiceProgress {
     fn from(
-        ServiceProgress { name, phase, text, details, cause, is_due, handback }: ServiceProgress,
+        ServiceProgress { name, phase, text, details, cause, is_due, handback, time_left_ms }: ServiceProgress,
     ) -> Self {
         let cause = cause.map(v1::FailureCause::from).unwrap_or_default();
         Self {
@@ -82,6 +82,7 @@ impl From<ServiceProgress> for v1::ServiceProgress {
             hook: None,
             is_due,
             handback,
+            time_left_ms,
         }
     }
 }

@@ -108,6 +108,12 @@ impl From<&model::TaskStatus> for v1::TaskStatus {
             anonymous_volumes: status.data.anonymous_volumes.iter().map(Into::into).collect(),
             anonymous_paths: status.data.anonymous_paths.clone(),
             has_only_image_files: status.data.has_only_image_files,
+            serves: serving_message(&status.start.serves),
+            headroom: status
+                .start
+                .headroom
+                .map(|model::Headroom { free_bytes, task_bytes }| v1::Headroom { free_bytes, task_bytes }),
+            time_left_s: status.start.time_left_s,
             volume_notices: status.data.notices.iter().map(Into::into).collect(),
             missing_data: status.data.missing.clone().map(|missing| match missing {
                 model::MissingData::Volume(name) => MissingData::MissingVolume(name),
@@ -140,6 +146,30 @@ impl From<v1::TaskStatus> for model::TaskStatus {
                 notices: status.volume_notices.iter().filter_map(v1::VolumeNotice::to_model).collect(),
             },
             has_exited_unattended: false,
+            start: model::StartStatus {
+                serves: status.serves.unwrap_or_default().into(),
+                headroom: status.headroom.map(|v1::Headroom { free_bytes, task_bytes }| model::Headroom {
+                    free_bytes,
+                    task_bytes,
+                }),
+                time_left_s: status.time_left_s,
+            },
+        }
+    }
+}
+
+fn serving_message(serving: &model::Serving) -> Option<v1::Serving> {
+    (!serving.is_empty()).then(|| v1::Serving {
+        ports: serving.ports.iter().map(Into::into).collect(),
+        routes: serving.routes.iter().cloned().collect(),
+    })
+}
+
+impl From<v1::Serving> for model::Serving {
+    fn from(v1::Serving { ports, routes }: v1::Serving) -> Self {
+        Self {
+            ports: ports.into_iter().filter_map(|port| port.try_into().ok()).collect(),
+            routes: routes.into_iter().collect(),
         }
     }
 }
@@ -191,7 +221,7 @@ impl v1::VolumeNotice {
     }
 }
 
-const FAILURES: [(model::FailureReason, v1::FailureReason); 10] = [
+const FAILURES: [(model::FailureReason, v1::FailureReason); 11] = [
     (model::FailureReason::ExitCode, v1::FailureReason::ExitCode),
     (model::FailureReason::OutOfMemory, v1::FailureReason::OutOfMemory),
     (model::FailureReason::Unhealthy, v1::FailureReason::Unhealthy),
@@ -201,8 +231,9 @@ const FAILURES: [(model::FailureReason, v1::FailureReason); 10] = [
     (model::FailureReason::ContainerRemoved, v1::FailureReason::ContainerRemoved),
     (model::FailureReason::NetworkLost, v1::FailureReason::NetworkLost),
     (model::FailureReason::EngineStopped, v1::FailureReason::EngineStopped),
-    // `lacked_http_response` tells the two apart.
+    // `lacked_http_response` and `has_timed_out` tell the three apart.
     (model::FailureReason::NoHttpResponse, v1::FailureReason::Unhealthy),
+    (model::FailureReason::StartTimeout, v1::FailureReason::Unhealthy),
 ];
 
 impl From<&model::AttemptEnd> for v1::AttemptEnd {
@@ -212,6 +243,7 @@ impl From<&model::AttemptEnd> for v1::AttemptEnd {
             number: end.number,
             failure: failure.unwrap_or_default().into(),
             lacked_http_response: end.failure == Some(model::FailureReason::NoHttpResponse),
+            has_timed_out: end.failure == Some(model::FailureReason::StartTimeout),
             message: end.message.clone(),
             container: end.container.clone(),
             is_periodic: end.is_periodic,
@@ -223,7 +255,11 @@ impl From<v1::AttemptEnd> for model::AttemptEnd {
     fn from(end: v1::AttemptEnd) -> Self {
         let known =
             FAILURES.iter().find(|(_, wire)| i32::from(*wire) == end.failure).map(|(reason, _)| *reason);
-        let known = if end.lacked_http_response { Some(model::FailureReason::NoHttpResponse) } else { known };
+        let known = match known {
+            _ if end.lacked_http_response => Some(model::FailureReason::NoHttpResponse),
+            _ if end.has_timed_out => Some(model::FailureReason::StartTimeout),
+            known => known,
+        };
         // A reason of a later release is still a failure.
         let failure = (end.failure != 0).then_some(known.unwrap_or(model::FailureReason::StartError));
         Self {
@@ -294,6 +330,8 @@ impl From<&model::AssignedTask> for v1::AssignedTask {
             macvlans: task.macvlans.iter().map(Into::into).collect(),
             expected_volumes: task.expected_volumes.clone(),
             is_probed: task.is_probed,
+            has_safe_defaults: task.has_safe_defaults,
+            must_serve: serving_message(&task.must_serve),
         }
     }
 }
@@ -329,6 +367,8 @@ impl TryFrom<v1::AssignedTask> for model::AssignedTask {
             macvlans: each("macvlans", task.macvlans)?,
             expected_volumes: task.expected_volumes,
             is_probed: task.is_probed,
+            has_safe_defaults: task.has_safe_defaults,
+            must_serve: task.must_serve.unwrap_or_default().into(),
         })
     }
 }

@@ -103,7 +103,7 @@ prop_compose! {
             notices: [VolumeNoticeKind::HidesVolume, VolumeNoticeKind::HidesImage, VolumeNoticeKind::LeftBehind, VolumeNoticeKind::Deleted]
                 .map(|kind| VolumeNotice { kind, target: "/data".into(), volume: "0b".into() }).into(),
         };
-        TaskStatus { state, message, container, exit_code, output, ports, failures, since_ms, is_prepared, attempts, last_attempt, data, has_exited_unattended: false }
+        TaskStatus { state, message, container, exit_code, output, ports, failures, since_ms, is_prepared, attempts, last_attempt, data, has_exited_unattended: false, start: Default::default(),}
     }
 }
 prop_compose! {
@@ -126,8 +126,7 @@ prop_compose! {
             files, template: template.into(), login, is_held, earlier_attempts, checked_volumes: vec!["data".into()],
             expected_volumes: vec!["db".into()],
             is_probed: true,
-            macvlans: vec![MacvlanNetwork { id: Id::from_random([1; 16]), name: "lan".parse().unwrap(), config_from: "lan.config".into() }],
-        }
+            macvlans: vec![MacvlanNetwork { id: Id::from_random([1; 16]), name: "lan".parse().unwrap(), config_from: "lan.config".into() }], has_safe_defaults: false, must_serve: Default::default(),}
     }
 }
 prop_compose! {
@@ -202,7 +201,7 @@ prop_compose! {
         let (id, network, node, sandbox) = ids;
         let virtuals = virtuals.into_iter().map(|(alias, ip)| VirtualAddress { alias, ip }).collect();
         let route_target = (created_ms % 3 == 1).then(|| RouteTarget { service: sandbox.to_string().parse().unwrap(), ports: [80, 65_535].into() }.into());
-        Endpoint { id, network, node, sandbox, name, aliases, addresses, mac, created_ms, ports, virtuals, readiness, labels: None, is_ipv6_disabled: created_ms % 2 == 1, route_target }
+        Endpoint { id, network, node, sandbox, name, aliases, addresses, mac, created_ms, ports, virtuals, readiness, labels: None, is_ipv6_disabled: created_ms % 2 == 1, route_target, is_fallback: false,}
     }
 }
 prop_compose! {

@@ -22,8 +22,12 @@ COPY page /
 CMD ["/busybox", "sh", "-c", "exec /http-echo 8000 $(/busybox cat /page)"]
 "#;
 
+/// The shell ignores SIGTERM, because it is the container's first process.
+const STUBBORN: &str = "command: [/busybox, sh, -c, '/http-echo 8000 $$(/busybox cat /page) & wait'], \
+    healthcheck: {test: [CMD, /busybox, wget, -qO-, 'http://127.0.0.1:8000'], interval: 30s}";
+
 /// Fails if swarmd loses a request.
-pub fn row(world: &World, client: &Host, peer: &RegistrySwarm) -> Result<Row> {
+pub fn rows(world: &World, client: &Host, peer: &RegistrySwarm) -> Result<[Row; 2]> {
     let ca = Pebble::start(world, Duration::from_secs(24 * 3_600))?;
     ca.set_addresses(SITE, &[&world.host(1).ip])?;
     ca.configure(world.host(1))?;
@@ -43,10 +47,21 @@ pub fn row(world: &World, client: &Host, peer: &RegistrySwarm) -> Result<Row> {
         |round| measure(&project, &format!("our-line-{round}"), &mut ours, deploy),
         |round| measure(&project, &format!("their-line-{round}"), &mut theirs, update),
     )?;
-    load.ensure_no_loss("a deploy")?;
     ensure!(sites[0].version()? == format!("our-line-{}", ROUNDS - 1), "an old version is served");
-    let row = Row::time("Changed line: from the build until the deploy of 3 replicas returns", &ours);
-    Ok(row.beside_time(&format!("{} with a registry", docker_name()), &ours, &theirs))
+    let mut stubborn = Sample::default();
+    let deploy_stubborn = |_: &str| project.ctl("stack deploy -c stubborn.yml shop")?.ok().map(drop);
+    deploy_stubborn("")?;
+    (0..ROUNDS).try_for_each(|round| {
+        measure(&project, &format!("stubborn-{round}"), &mut stubborn, deploy_stubborn)
+    })?;
+    load.ensure_no_loss("a deploy")?;
+    let plain = Row::time("Changed line: from the build until the deploy of 3 replicas returns", &ours);
+    let with_check =
+        Row::time("Changed line, with `interval: 30s` and a server that ignores SIGTERM", &stubborn);
+    Ok([
+        plain.beside_time(&format!("{} with a registry", docker_name()), &ours, &theirs),
+        with_check.beside_time("swarmd without either", &stubborn, &ours),
+    ])
 }
 
 fn write_source(world: &World, project: &Project<'_>, their_image: &str) -> Result<()> {
@@ -55,6 +70,7 @@ fn write_source(world: &World, project: &Project<'_>, their_image: &str) -> Resu
     fs::copy(world.dir().join("image/bin/http-echo"), project.path("http-echo"))?;
     project.write("Dockerfile", DOCKERFILE)?;
     project.write("compose.yml", &stack(format!("build: ., x-ports: ['{SITE}:8000/https']")))?;
+    project.write("stubborn.yml", &stack(format!("build: ., x-ports: ['{SITE}:8000/https'], {STUBBORN}")))?;
     project.write("theirs.yml", &stack(format!("image: '{their_image}'")))
 }
 

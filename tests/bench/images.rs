@@ -73,7 +73,7 @@ fn compare(world: &World) -> Result<Vec<Row>> {
         },
     )?;
     let mut rows = table(&our, &their);
-    rows.push(changed_line::row(world, builder.host, &peer)?);
+    rows.extend(changed_line::rows(world, builder.host, &peer)?);
     Ok(rows)
 }
 

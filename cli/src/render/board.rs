@@ -6,6 +6,8 @@ use swarm_proto::v1::{self, ServicePhase};
 
 /// That of `rolling back`.
 const PHASE_WIDTH: usize = 12;
+/// Begins each further line of a row.
+const INDENT: &str = "    ";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
@@ -14,11 +16,13 @@ pub struct Entry {
     text: String,
     /// True while the time of its row counts up.
     is_busy: bool,
+    /// How long the release still waits for it; 0 if it has no deadline.
+    time_left_ms: u64,
 }
 
 impl Entry {
     pub fn busy(name: &str, phase: &'static str, text: &str) -> Self {
-        Self { name: plain::line(name), phase, text: plain::line(text), is_busy: true }
+        Self { name: plain::line(name), phase, text: plain::line(text), is_busy: true, time_left_ms: 0 }
     }
 
     pub fn of(line: &v1::ServiceProgress) -> Self {
@@ -47,12 +51,21 @@ impl Entry {
             Some(last) if line.cause() == v1::FailureCause::Unspecified => format!("{}: {last}", line.text),
             _ => line.text.clone(),
         };
-        Self { is_busy, ..Self::busy(&line.name, phase, &text) }
+        Self { is_busy, time_left_ms: line.time_left_ms, ..Self::busy(&line.name, phase, &text) }
     }
 
     pub fn log_line(&self, now_ms: u64) -> String {
-        let Self { name, phase, text, .. } = self;
-        format!("{} {phase:PHASE_WIDTH$} {name}   {text}", rfc3339(now_ms)).trim_end().to_owned()
+        let Self { name, phase, .. } = self;
+        format!("{} {phase:PHASE_WIDTH$} {name}   {}", rfc3339(now_ms), self.text_with_deadline())
+            .trim_end()
+            .to_owned()
+    }
+
+    fn text_with_deadline(&self) -> String {
+        match self.time_left_ms {
+            0 => self.text.clone(),
+            left_ms => format!("{} (waits at most {} more)", self.text, duration::age_ms(left_ms)),
+        }
     }
 }
 
@@ -76,21 +89,21 @@ impl Board {
         self.steady_ms = steady_ms;
     }
 
-    /// Returns false if the board had this entry already.
+    /// Returns false if the board had this entry already. Only its deadline may have come closer.
     pub fn set(&mut self, entry: &Entry) -> bool {
-        match self.rows.iter_mut().find(|row| row.entry.name == entry.name) {
-            Some(row) if row.entry == *entry => return false,
-            Some(row) => row.entry.clone_from(entry),
-            None => self.rows.push(Row { entry: entry.clone(), busy_ms: 0 }),
-        }
-        true
+        let Some(row) = self.rows.iter_mut().find(|row| row.entry.name == entry.name) else {
+            self.rows.push(Row { entry: entry.clone(), busy_ms: 0 });
+            return true;
+        };
+        row.entry.time_left_ms = entry.time_left_ms;
+        std::mem::replace(&mut row.entry, entry.clone()) != *entry
     }
 
     pub fn table(&self) -> Vec<String> {
         self.fitted(usize::MAX, usize::MAX)
     }
 
-    /// If the services do not all fit, the busy ones come first.
+    /// If the services do not all fit, the busy ones come first. A long text continues on further lines, as far as the height allows.
     pub fn fitted(&self, width: usize, height: usize) -> Vec<String> {
         let mut shown = Vec::from_iter(&self.rows);
         if shown.len() > height {
@@ -98,19 +111,45 @@ impl Board {
             shown.truncate(height.saturating_sub(1));
         }
         let longest = self.rows.iter().map(|row| row.entry.name.chars().count()).max().unwrap_or_default();
-        let lines = shown.iter().map(|row| row.line(longest.min(width / 2)));
         let hidden = self.rows.len() - shown.len();
-        let rest = (hidden > 0).then(|| format!("… and {hidden} more"));
-        lines.chain(rest).take(height).map(|line| shorten(line.trim_end(), width)).collect()
+        let mut spare = if hidden > 0 { 0 } else { height - shown.len() };
+        let mut lines = Vec::new();
+        for row in shown {
+            let wrapped = wrap(&row.line(longest.min(width / 2)), width, spare);
+            spare -= wrapped.len() - 1;
+            lines.extend(wrapped);
+        }
+        lines.extend((hidden > 0).then(|| shorten(&format!("… and {hidden} more"), width)));
+        lines.truncate(height);
+        lines
     }
 }
 
 impl Row {
     fn line(&self, name_width: usize) -> String {
-        let Entry { name, phase, text, .. } = &self.entry;
+        let Entry { name, phase, .. } = &self.entry;
         let time = if self.busy_ms < 1_000 { String::new() } else { duration::age_ms(self.busy_ms) };
+        let text = self.entry.text_with_deadline();
         format!("{:name_width$}  {phase:PHASE_WIDTH$} {time:>6}  {text}", shorten(name, name_width))
+            .trim_end()
+            .to_owned()
     }
+}
+
+/// Breaks a line between words into at most `spare` further ones.
+fn wrap(line: &str, width: usize, spare: usize) -> Vec<String> {
+    let mut lines = Vec::new();
+    let mut rest = line.to_owned();
+    while lines.len() < spare
+        && width > 2 * INDENT.len()
+        && let Some((limit, _)) = rest.char_indices().nth(width)
+    {
+        let space = rest.get(..limit).and_then(|start| start.rfind(' ')).filter(|at| *at > INDENT.len());
+        let next = format!("{INDENT}{}", rest.split_off(space.unwrap_or(limit)).trim_start());
+        lines.push(std::mem::replace(&mut rest, next).trim_end().to_owned());
+    }
+    lines.push(shorten(&rest, width));
+    lines
 }
 
 fn shorten(text: &str, width: usize) -> String {
@@ -147,6 +186,23 @@ mod tests {
         board.set(&Entry::busy("api", "pulling", ""));
         assert_eq!(board.fitted(13, 2), ["web  waiting…", "… and 2 more"]);
         assert!(board.fitted(1, 0).is_empty());
+    }
+
+    #[test]
+    fn cause_and_deadline_continue_on_the_next_lines() {
+        let mut board = Board::default();
+        let entry = |time_left_ms| Entry {
+            time_left_ms,
+            ..Entry::busy("web", "starting", "the container listens on port 3456")
+        };
+        assert!(board.set(&entry(90_000)) && !board.set(&entry(30_000)));
+        let expected = [
+            "web  starting             the container",
+            "    listens on port 3456 (waits at most",
+            "    30s more)",
+        ];
+        assert_eq!(board.fitted(40, 3), expected);
+        assert_eq!(board.fitted(40, 1), ["web  starting             the container…"]);
     }
 
     #[test]

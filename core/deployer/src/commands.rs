@@ -5,8 +5,8 @@ use crate::{aliases, allow_list, backups, volumes};
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use swarm_model::{
-    ClusterImage, DEPLOYER_LEVEL, FailureAction, Grants, ImageRef, SecretOrConfig, SecretOrConfigId, Service,
-    ServiceId, StoredSpec, is_derived_job, short_name,
+    ClusterImage, DEPLOYER_LEVEL, Grants, ImageRef, SAFE_DEFAULTS_LEVEL, SecretOrConfig, SecretOrConfigId,
+    Service, ServiceId, StoredSpec, is_derived_job, short_name,
 };
 use swarm_state::{Command, CreateNetwork, CreateService, ServiceChange, State, UpdateFile, UpdateService};
 
@@ -88,8 +88,10 @@ impl CommandCheck<'_> {
     fn check_automatic_rollback(&self, service: &Service, next: &StoredSpec) -> Result<(), Violation> {
         // An unchanged spec retries a paused rollout and keeps `previous`, even if the service has become stable since the pause.
         let may_keep_previous = !service.is_good || service.is_paused();
+        let may_get_safe_defaults = service.had_stable_version
+            || (service.is_good && self.state.feature_level() >= SAFE_DEFAULTS_LEVEL);
         match &service.previous {
-            Some(stable) if may_keep_previous && next.update.on_failure == FailureAction::Rollback => {
+            Some(stable) if may_keep_previous && next.may_roll_back(may_get_safe_defaults) => {
                 allow_list::check_service(self.state, self.grants, &stable.spec)
                     .map_err(|cause| Violation::RollbackTarget(Box::new(cause)))
             }

@@ -55,6 +55,9 @@ pub struct Endpoint {
     /// Only on `ingress`, for a task of a service with HTTP routes. Since `ROUTES_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub route_target: Option<Arc<RouteTarget>>,
+    /// See [`crate::Task::is_fallback`].
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_fallback: bool,
 }
 
 /// Whether an endpoint should get new connections. If it is not ready, other endpoints of the same name get them first.

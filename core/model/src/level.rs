@@ -4,6 +4,9 @@
 /// below the cluster's level could not read them.
 pub const FEATURE_LEVEL: u32 = 13;
 
+/// The first level with the safe defaults of a release, and at which nodes report what a task serves.
+pub const SAFE_DEFAULTS_LEVEL: u32 = 13;
+
 /// The first level at which the leader carries out releases.
 pub const RELEASE_RUNS_LEVEL: u32 = 12;
 /// The first level at which all traffic between nodes can go through WireGuard.

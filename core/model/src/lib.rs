@@ -93,6 +93,7 @@ mod stack;
 mod subnet;
 mod task;
 mod task_data;
+mod task_start;
 pub mod text;
 mod time;
 mod token_bucket;
@@ -161,9 +162,9 @@ pub use level::{
     LOWEST_LEVEL, MACVLAN_LEVEL, NAMES_LEVEL, OPEN_REQUESTS_LEVEL, ORPHANS_LEVEL, OUTDATED_LEVEL,
     POLICY_LEVEL, PROJECT_FILES_LEVEL, REACHABILITY_LEVEL, READ_SOCKET_LEVEL, READINESS_LEVEL,
     REBALANCE_LEVEL, RELEASE_RUNS_LEVEL, RELEASES_LEVEL, REQUEST_LOG_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL,
-    SCHEDULES_LEVEL, SERVICES_LEVEL, SHARED_SPECS_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, STACK_NAMES_LEVEL,
-    STATS_LEVEL, STREAMS_LEVEL, TENANT_LEVEL, TEXT_LEVEL, TUNNELS_LEVEL, USER_RENEWAL_LEVEL,
-    VOLUME_MOVES_LEVEL, highest_level,
+    SAFE_DEFAULTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SHARED_SPECS_LEVEL, SIZED_SUBNETS_LEVEL,
+    SLOTS_LEVEL, STACK_NAMES_LEVEL, STATS_LEVEL, STREAMS_LEVEL, TENANT_LEVEL, TEXT_LEVEL, TUNNELS_LEVEL,
+    USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
 };
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;
@@ -236,6 +237,7 @@ pub use task::{
     Task, TaskState, TaskStatus,
 };
 pub use task_data::{AnonymousVolume, DataStatus, MissingData, VolumeNotice, VolumeNoticeKind};
+pub use task_start::{Headroom, REGRESSION_CHECK_LABEL, Serving, StartStatus};
 pub use time::rfc3339;
 pub use token_bucket::{TokenBucket, TokenRate};
 pub use volume::{Volume, volume_name};

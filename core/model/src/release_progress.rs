@@ -16,8 +16,10 @@ pub struct ServiceProgress {
     pub cause: Option<FailureCause>,
     /// The leader is about to take its step, or one for a network, secret or config.
     pub is_due: bool,
-    /// Says what has become of the service after a failed handover, as in `was rolled back`. May be empty.
+    /// Says what has become of the service after a failed transfer, as in `was rolled back`. May be empty.
     pub handback: String,
+    /// How long the release still waits for a starting container; 0 if it is not waiting for one.
+    pub time_left_ms: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -83,7 +83,7 @@ pub struct StepWait {
 pub enum Until {
     /// The service's hook has succeeded.
     Migrated,
-    /// A task of its current version runs.
+    /// A container of its current version has started, and has had a moment to become healthy.
     Started,
     /// It has finished, or its canaries are stable.
     Converged,
@@ -137,10 +137,10 @@ pub enum Undo {
     Done,
 }
 
-/// Says whether a step can be reversed if the handover of a port, a route or storage fails.
+/// Says whether a step can be reversed if the transfer of a port, a route or storage fails.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Handback {
-    /// The step has not been taken, or has no part in a handover.
+    /// The step has not been taken, or has no part in a transfer.
     #[default]
     Needless,
     Possible,
@@ -220,9 +220,9 @@ impl ReleaseStep {
             && self.handback != Handback::Done(Reversal::Recreation)
     }
 
-    /// The services of the step's handover, including its own. Empty if it takes nothing over, or only the routes of services that stay
+    /// The services of the step's transfer, including its own. Empty if it takes nothing over, or only the routes of services that stay
     /// until the release has succeeded.
-    pub fn handover(&self, steps: &[Self]) -> Vec<&str> {
+    pub fn transfer(&self, steps: &[Self]) -> Vec<&str> {
         let is_pruned =
             |name: &str| steps.iter().any(|step| step.kind == StepKind::Prune && step.name == name);
         let mut names =
@@ -239,6 +239,13 @@ impl ReleaseStep {
 
     pub fn takes_data(&self) -> bool {
         self.former_writers().next().is_some()
+    }
+
+    /// True if the storage that this step takes over may go back to its holder. Data that the taker may have opened returns only on
+    /// request, because an older program may misread it. `rollback` is the taker's setting, which a later release may have changed.
+    pub fn may_data_return(&self, rollback: GroupRollback) -> bool {
+        let may_have_opened_data = self.takes_data() && self.handback != Handback::Needless;
+        !may_have_opened_data || rollback == GroupRollback::Asks
     }
 
     /// True if the step has given something up for `taker`, and can be reversed.

@@ -344,6 +344,13 @@ pub struct Service {
     /// The first container whose routes must respond to HTTP. Earlier ones may have served with a dead route. Since `RELEASE_RUNS_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probed_from: Option<Revision>,
+    /// True if `swarmctl` has given a stack's service its current version, so that our defaults apply and not those of Docker Swarm. This
+    /// field and the next exist since `SAFE_DEFAULTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub has_safe_defaults: bool,
+    /// True once a stable version has been replaced. Until then, `previous` may be a version that never worked.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub had_stable_version: bool,
 }
 
 impl Service {
@@ -530,6 +537,17 @@ impl StoredSpec {
             (self.has_project_files, crate::PROJECT_FILES_LEVEL),
             (!self.backups.is_empty(), crate::BACKUPS_LEVEL),
         ]))
+    }
+
+    /// False if a failed update to this spec cannot roll back by itself. Only the scheduler knows whether the safe defaults make it.
+    pub fn may_roll_back(&self, has_safe_defaults: bool) -> bool {
+        self.update.on_failure == FailureAction::Rollback
+            || (has_safe_defaults && self.update == UpdateRules::default())
+    }
+
+    /// True if it has a route, or a port in the routing mesh.
+    pub fn is_site(&self) -> bool {
+        !self.route_ports().is_empty() || self.ports.iter().any(|port| port.mode == PublishMode::Ingress)
     }
 
     /// True if a new container has to pass a hook or canaries.

@@ -6,8 +6,8 @@ use crate::reported_text::one_line;
 use crate::zero::is_zero;
 use crate::{
     DATA_LEVEL, DataStatus, DnsName, EndpointId, HostBinding, MacvlanNetwork, NodeId, PublishedPort,
-    RELEASE_RUNS_LEVEL, RegistryLogin, Revision, SLOTS_LEVEL, SecretOrConfigRef, ServiceId, ServicePort,
-    SlotId, TaskId, UnknownValue,
+    RELEASE_RUNS_LEVEL, RegistryLogin, Revision, SAFE_DEFAULTS_LEVEL, SLOTS_LEVEL, SecretOrConfigRef,
+    ServiceId, ServicePort, Serving, SlotId, StartStatus, TaskId, UnknownValue,
 };
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -88,6 +88,15 @@ pub struct Task {
     /// True if its containers must respond to HTTP before they are ready. See [`crate::Service::probed_from`].
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_probed: bool,
+    /// As in [`crate::Service`], when the task was placed. This field and those below exist since `SAFE_DEFAULTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub has_safe_defaults: bool,
+    /// What its predecessors have served. It is not ready before it serves that too.
+    #[serde(default, skip_serializing_if = "Serving::is_empty")]
+    pub must_serve: Serving,
+    /// True while a new version is watched, and this task gets connections only if no task of that version can take them.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_fallback: bool,
 }
 
 impl Task {
@@ -157,6 +166,8 @@ pub struct TaskStatus {
     /// `CRASH_GRACE_LEVEL`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub has_exited_unattended: bool,
+    #[serde(default, skip_serializing_if = "StartStatus::is_empty")]
+    pub start: StartStatus,
 }
 
 impl TaskStatus {
@@ -168,6 +179,11 @@ impl TaskStatus {
     /// True if the last attempt failed because a target port did not respond.
     pub fn lacked_http_response(&self) -> bool {
         self.failure() == Some(FailureReason::NoHttpResponse)
+    }
+
+    /// True if the node has waited as long as it will for the last container to become ready. One such failure decides.
+    pub fn has_timed_out(&self) -> bool {
+        matches!(self.failure(), Some(FailureReason::NoHttpResponse | FailureReason::StartTimeout))
     }
 
     /// True if the last attempt was a successful run of a periodic program.
@@ -236,6 +252,7 @@ impl TaskStatus {
                 ..attempt
             }),
             data: if level >= DATA_LEVEL { self.data.bounded(level) } else { DataStatus::default() },
+            start: self.start.bounded(level),
             ..self
         };
         if level >= SLOTS_LEVEL {
@@ -287,14 +304,20 @@ pub enum FailureReason {
     NetworkLost,
     /// The container was stopped together with the engine.
     EngineStopped,
-    /// The target port of a route did not respond to HTTP in time. Since `RELEASE_RUNS_LEVEL`.
+    /// The container did not serve a route or a published port in time, and was stopped. Since `RELEASE_RUNS_LEVEL`.
     NoHttpResponse,
+    /// The container did not become ready in time, and keeps running. Since `SAFE_DEFAULTS_LEVEL`.
+    StartTimeout,
 }
 
 impl FailureReason {
     /// The closest reason that a cluster of this feature level knows.
     fn at_level(self, level: u32) -> Self {
-        if self == Self::NoHttpResponse && level < RELEASE_RUNS_LEVEL { Self::Unhealthy } else { self }
+        match self {
+            Self::NoHttpResponse if level < RELEASE_RUNS_LEVEL => Self::Unhealthy,
+            Self::StartTimeout if level < SAFE_DEFAULTS_LEVEL => Self::Unhealthy,
+            known => known,
+        }
     }
 
     pub fn is_missing_image(self) -> bool {
@@ -308,7 +331,8 @@ impl FailureReason {
 
     /// True if the attempt has an exit code.
     pub fn is_exit(self) -> bool {
-        !self.is_missing_image() && !matches!(self, Self::StartError | Self::ContainerRemoved)
+        !self.is_missing_image()
+            && !matches!(self, Self::StartError | Self::ContainerRemoved | Self::StartTimeout)
     }
 }
 
@@ -380,6 +404,12 @@ pub struct AssignedTask {
     /// As in [`Task`].
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_probed: bool,
+    /// As in [`Task`].
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub has_safe_defaults: bool,
+    /// As in [`Task`].
+    #[serde(default, skip_serializing_if = "Serving::is_empty")]
+    pub must_serve: Serving,
 }
 
 #[cfg(test)]

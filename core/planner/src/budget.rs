@@ -23,7 +23,7 @@ impl Stage {
         match tasks.old {
             // The new task is down, but the other slots need not wait for it.
             Some(_) if !new.is_running() && pace.is_settled(new) => Self::Idle,
-            Some((old, _)) if old.is_running() && pace.may_overlap(new) => Self::Idle,
+            Some((old, _)) if old.is_running() && !new.is_held && pace.may_overlap() => Self::Idle,
             Some((old, _)) if old.is_running() => Self::Preparing,
             Some(_) => Self::Switching,
             None if new.is_held || !pace.is_settled(new) => Self::Switching,

@@ -61,7 +61,10 @@ fn without_slots(view: &ServiceView<'_>, changes: Vec<TaskChange>) -> Vec<Comman
                 let tasks = view.state.tasks_in(&view.service.id, SlotId::Replica(number));
                 stop.extend(tasks.filter(|task| task.is_live()).map(|task| task.id));
             }
-            TaskChange::Release { .. } | TaskChange::Adopt(_) | TaskChange::CancelMove(_) => {}
+            TaskChange::Release { .. }
+            | TaskChange::Adopt(_)
+            | TaskChange::CancelMove(_)
+            | TaskChange::SetFallback(..) => {}
         }
     }
     let stop = stop.chunks(MAX_TASKS_PER_COMMAND).map(|tasks| Command::StopTasks(tasks.to_vec()));

@@ -4,8 +4,8 @@ use crate::classify::MANY_FAILURES;
 use crate::drain_order::DrainOrder;
 use crate::lost::is_node_lost;
 use crate::obstacle::{Prospect, Waiting, mismatch, unavailability};
-use crate::pace::has_recorded_monitor_run;
 use crate::slots::{ServiceView, SlotView};
+use crate::task_result::{TaskResult, is_stuck, task_result};
 use crate::waiting::waiting;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -274,24 +274,15 @@ impl<'a> ServiceDrain<'a> {
 
     fn start_progress(&self, slot: &SlotView<'a>, new: &Task) -> Progress {
         let host = self.view.state.node(&new.node).map_or("another node", |node| node.hostname.as_str());
-        let has_settled = has_recorded_monitor_run(new, &self.view.service.spec, self.view.now_ms);
-        if has_settled || new.status.is_periodic() {
-            (DrainPhase::Done, format!("running on {host}"))
-        } else if new.status.data.missing.is_some() {
-            (DrainPhase::Stuck, format!("waiting on {host}: {}", new.status.message))
-        } else if new.status.failures > 0 {
-            // The scheduler tries another node when one has had its failures, so those of the slot count.
-            let failures = new.status.failures.saturating_add(new.earlier_failures);
-            let phase = if failures >= MANY_FAILURES && !new.is_running() {
-                DrainPhase::Stuck
-            } else {
-                DrainPhase::Moving
-            };
-            (phase, format!("failing on {host}: {}", new.status.without_details().failure_message()))
-        } else {
-            self.obstacle(slot)
+        match task_result(self.view.service, new, MANY_FAILURES, self.view.now_ms) {
+            TaskResult::Stable => (DrainPhase::Done, format!("running on {host}")),
+            TaskResult::LacksData(why) => (DrainPhase::Stuck, format!("waiting on {host}: {why}")),
+            TaskResult::Failing(why) => (DrainPhase::Moving, format!("failing on {host}: {why}")),
+            TaskResult::Failed(why) => (DrainPhase::Stuck, format!("failing on {host}: {why}")),
+            TaskResult::Starting => self
+                .obstacle(slot)
                 .filter(|_| !new.is_running())
-                .unwrap_or_else(|| (DrainPhase::Moving, format!("starting on {host}")))
+                .unwrap_or_else(|| (DrainPhase::Moving, format!("starting on {host}"))),
         }
     }
 
@@ -300,7 +291,7 @@ impl<'a> ServiceDrain<'a> {
             return Some(scheduling_paused());
         }
         let waiting = self.waiting.get(&slot.id)?;
-        let phase = if waiting.prospect == Prospect::Soon { DrainPhase::Moving } else { DrainPhase::Stuck };
+        let phase = if is_stuck(waiting) { DrainPhase::Stuck } else { DrainPhase::Moving };
         Some((phase, waiting.reason.clone()))
     }
 }

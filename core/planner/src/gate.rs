@@ -76,10 +76,8 @@ pub fn hook_slot<'v, 'a>(
     if !service.awaits_hook() {
         return None;
     }
-    let can_stay =
-        |task: &Task| !task.is_held && !view.is_lost(task) && !is_evicted(view, task, task.version);
     let rank = |slot: &'v SlotView<'a>| {
-        let needs_task = !slot.live().any(can_stay) && has_other_version(slot);
+        let needs_task = !slot.live().any(|task| can_stay(view, task)) && has_other_version(slot);
         let holds_task = slot.live().any(|task| task.version == service.version && !view.is_lost(task));
         (needs_task, !holds_task, Claim::of(view, slot), slot.id)
     };
@@ -87,6 +85,11 @@ pub fn hook_slot<'v, 'a>(
     // A step needs the held task only to begin, so a slot that has lost its old task does not wait for a running one.
     let is_needed = !is_step_running(view) && service.hook_failure().is_none() && !service.awaits_start();
     (is_needed || !needs_task).then_some(slot)
+}
+
+/// True for a live task that has been started, and need not leave its node.
+pub fn can_stay(view: &ServiceView<'_>, task: &Task) -> bool {
+    !task.is_held && !view.is_lost(task) && !is_evicted(view, task, task.version)
 }
 
 /// True while the current hook waits for a step, or a step of an earlier one has not exited.

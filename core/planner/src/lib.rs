@@ -9,7 +9,7 @@
 //!    limits of `gate`.
 //! 2. `classify`: sorts the tasks of each slot into named sets, after `adopt` has found those that a new version keeps.
 //! 3. `pass` visits the slots, and `replace` decides the next step for each. Updates, drains and failing nodes all take this path, within
-//!    one `budget`. `place` and `choose` find the nodes. `drain_order` stops the tasks that get none.
+//!    one `budget`. The `strategy` of a rollout may be to replace all tasks `side_by_side`. `place` and `choose` find the nodes. `drain_order` stops the tasks that get none.
 //! 4. `hook`: whether a `pre_start` step begins or has ended.
 //! 5. `rollout`: whether the current version is stable or has failed, from the `status` of each slot.
 //!
@@ -60,12 +60,16 @@ mod revival;
 mod rollout;
 mod room;
 mod runs;
+mod side_by_side;
+mod site_gap;
 mod slot_version;
 mod slots;
 mod status;
 mod steps;
+mod strategy;
 mod surplus;
 mod target;
+mod task_result;
 mod timers;
 mod unstable;
 mod volume_move;
@@ -95,7 +99,9 @@ pub use rebalance::{TaskMove, Unmovable, rebalance};
 pub use release::{Admit, plan_release, stack_facts, step_rejected};
 pub use revival::revival;
 pub use runs::{job_result, next_run_ms};
+pub use site_gap::why_site_stops;
 use slots::ServiceView;
+pub use strategy::Strategy;
 use swarm_model::Service;
 use swarm_state::State;
 pub use timers::{Now, Timers};

@@ -1,11 +1,10 @@
 //! Decides whether the tasks of a volume work on the node to which it has moved.
 
-use crate::obstacle::Prospect;
-use crate::pace::has_recorded_monitor_run;
+use crate::task_result::{GAVE_UP, TaskResult, is_stuck, task_result};
 use crate::waiting::waiting;
 use alloc::format;
 use alloc::string::String;
-use swarm_model::{NodeId, Service, ServiceId, SlotId, SlotResult, Task, VolumeMove};
+use swarm_model::{NodeId, Service, ServiceId, SlotId, SlotResult, VolumeMove};
 use swarm_state::State;
 
 /// With fewer failures, a task may only have waited for another one that has moved with it.
@@ -53,29 +52,19 @@ fn of_slot(state: &State, service: &Service, id: SlotId, node: NodeId, now_ms: u
         MoveResult::Failed(format!("service \"{name}\" does not run on {host}: {why}"))
     };
     if let Some(task) = state.tasks_in(&service.id, id).find(|task| task.is_live() && task.node == node) {
-        return of_task(service, task, now_ms).unwrap_or_else(|why| failed(&why));
+        return match task_result(service, task, MAX_FAILURES, now_ms) {
+            _ if task.was_good => MoveResult::Stable,
+            TaskResult::Stable => MoveResult::Stable,
+            TaskResult::Starting | TaskResult::Failing(_) => MoveResult::Pending,
+            TaskResult::LacksData(why) | TaskResult::Failed(why) => failed(&why),
+        };
     }
     match slot.runs_of(service.container_of(slot.version)).result {
         Some(SlotResult::Completed) => MoveResult::Stable,
-        Some(SlotResult::GaveUp) => {
-            failed("its task has failed, and the restart policy allows no further attempt")
-        }
+        Some(SlotResult::GaveUp) => failed(GAVE_UP),
         None => waiting(state, service, now_ms)
             .into_iter()
-            .find(|waiting| waiting.slot == Some(id) && waiting.prospect != Prospect::Soon)
+            .find(|waiting| waiting.slot == Some(id) && is_stuck(waiting))
             .map_or(MoveResult::Pending, |waiting| failed(&waiting.reason)),
-    }
-}
-
-fn of_task(service: &Service, task: &Task, now_ms: u64) -> Result<MoveResult, String> {
-    let status = task.status.without_details();
-    if task.was_good || has_recorded_monitor_run(task, &service.spec, now_ms) {
-        Ok(MoveResult::Stable)
-    } else if status.data.missing.is_some() {
-        Err(status.message)
-    } else if !task.is_running() && status.failures >= MAX_FAILURES {
-        Err(status.failure_message().into())
-    } else {
-        Ok(MoveResult::Pending)
     }
 }

@@ -1,6 +1,7 @@
 //! Determines how long a new task is monitored before the next step.
 
 use crate::slots::{ServiceView, SlotView};
+use crate::strategy::Strategy;
 use crate::timers::Timers;
 use core::cell::OnceCell;
 use swarm_model::{StoredSpec, Task, UpdateRules};
@@ -15,6 +16,7 @@ pub struct Pace<'t> {
     timers: &'t Timers,
     is_rollout: bool,
     pub rules: UpdateRules,
+    pub is_side_by_side: bool,
     /// How long a task of a rollout runs before the next slot is replaced.
     between_tasks_ms: u64,
     spec: &'t StoredSpec,
@@ -28,10 +30,24 @@ impl<'t> Pace<'t> {
     pub fn new(view: &ServiceView<'t>, timers: &'t Timers) -> Self {
         let service = view.service;
         let is_rollout = service.is_in_update();
-        let rules = if is_rollout { *service.update_rules() } else { service.spec.update };
-        let between_tasks_ms = time_between_tasks_ms(view, &rules);
+        let strategy = is_rollout.then(|| Strategy::of(view.state, service));
+        let rules = strategy.map_or(service.spec.update, |strategy| strategy.rules);
+        let is_side_by_side = strategy.is_some_and(|strategy| strategy.is_side_by_side);
+        let between_tasks_ms = match strategy {
+            Some(strategy) if strategy.has_default_pace && !is_side_by_side => default_pace_ms(view),
+            _ => rules.monitor_ms.max(rules.delay_ms),
+        };
         let (spec, has_own_pace) = (&*service.spec, OnceCell::new());
-        Self { timers, is_rollout, rules, between_tasks_ms, spec, has_own_pace, due_in_ms: None }
+        Self {
+            timers,
+            is_rollout,
+            rules,
+            is_side_by_side,
+            between_tasks_ms,
+            spec,
+            has_own_pace,
+            due_in_ms: None,
+        }
     }
 
     /// True if the task has been running for this long. If it has to run longer, lowers `due_in_ms` to the remaining time.
@@ -59,11 +75,11 @@ impl<'t> Pace<'t> {
             || self.has_run_for(task, u64::try_from(RESET_FAILURES_AFTER.as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// True if a drain or a rebalance may begin the next replacement while this one runs beside its predecessor and is not stable yet.
-    /// That gives up no task, and a node with many tasks would otherwise take minutes. A service with its own settings gets those.
-    pub fn may_overlap(&self, new: &Task) -> bool {
+    /// True if a drain or a rebalance may begin the next replacement while one starts beside its predecessor. That gives up no task, and a
+    /// node with many tasks would otherwise take minutes. A service with its own settings gets those.
+    pub fn may_overlap(&self) -> bool {
         let read = || self.rules != UpdateRules::default() || has_update_config(self.spec);
-        !self.is_rollout && new.is_running() && !*self.has_own_pace.get_or_init(read)
+        !self.is_rollout && !*self.has_own_pace.get_or_init(read)
     }
 
     /// True if the next slot need not wait for this task. Outside of a rollout, it only holds up stops (see `unstable`).
@@ -78,15 +94,8 @@ impl<'t> Pace<'t> {
     }
 }
 
-/// `rules`: those of the open rollout, which may be a rollback, or else the service's update rules.
-fn time_between_tasks_ms(view: &ServiceView<'_>, rules: &UpdateRules) -> u64 {
+fn default_pace_ms(view: &ServiceView<'_>) -> u64 {
     let service = view.service;
-    // An `update_config` that only spells out the defaults gives the default rules, so the document is checked too.
-    let has_default_pace =
-        service.is_in_update() && *rules == UpdateRules::default() && !has_update_config(&service.spec);
-    if !has_default_pace {
-        return rules.monitor_ms.max(rules.delay_ms);
-    }
     let live_tasks = view.wanted.iter().flat_map(SlotView::live);
     let new_tasks = live_tasks.filter(|task| task.version == service.version).take(2).count();
     if new_tasks > 1 { FURTHER_TASK_MS } else { FIRST_TASK_MS }

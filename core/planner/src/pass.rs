@@ -40,7 +40,8 @@ impl<'v, 'a> Pass<'v, 'a> {
         if view.service.is_in_update() {
             surplus::count_starting(view, &mut replacer.budget);
         }
-        let mut pass = Self { view, versions: SlotVersions::of(view), adopted, replacer };
+        let versions = SlotVersions::of(view, replacer.pace.is_side_by_side);
+        let mut pass = Self { view, versions, adopted, replacer };
         let mut targets: Vec<_> = view.wanted.iter().filter_map(|slot| pass.first_target(slot)).collect();
         // Slots that are down come first: they use up the budget before a running task is touched. Drains come before updates.
         targets.sort_by_key(|target| match target.tasks.old {
@@ -49,6 +50,7 @@ impl<'v, 'a> Pass<'v, 'a> {
             _ => 0,
         });
         targets.into_iter().for_each(|target| pass.advance_slot(target));
+        pass.replacer.finish_side_by_side();
         surplus::remove(view, &mut pass.replacer);
         pass.replacer.keep_called_tasks();
         pass.replacer.note_paused_hand_overs();
@@ -66,6 +68,7 @@ impl<'v, 'a> Pass<'v, 'a> {
             return None;
         };
         let mut target = Target::new(self.view, slot, version, &self.adopted)?;
+        target.hosts_hook = self.versions.hosts_hook(slot);
         // A hook can take an hour, and a stable task may never recover. Neither must hold up the other slots.
         if !target.awaits_hook {
             let accepts_failure = has_failed(self.view, slot) || self.is_held_back(&target);

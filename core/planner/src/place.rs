@@ -128,6 +128,11 @@ impl<'v, 'a> Placer<'v, 'a> {
         if let Some(predecessor) = in_slot.or_else(on_volume) {
             return Err(Blocked::by_predecessor(predecessor));
         }
+        self.release_beside(target, held)
+    }
+
+    /// Lets a held task without data start, whatever else runs in its slot.
+    pub fn release_beside(&mut self, target: &Target<'v, 'a>, held: &Task) -> Result<TaskChange, Blocked> {
         self.check_endpoints(target, &[])?;
         Ok(TaskChange::Release { task: held.id, endpoints: self.endpoint_ids(target.spec) })
     }

@@ -3,6 +3,7 @@
 //!
 //! - start-first: place the new task → it is healthy → stop the old one.
 //! - stop-first: place the new task, held → its node has the image → stop the old one → it has exited → release the new one.
+//! - side by side: start-first in all slots at once, as `side_by_side` describes. A slot without room for that stops first.
 //!
 //! So no running task is stopped for a replacement that has no node or no image. Nodes and managers below `SLOTS_LEVEL` cannot hold a
 //! task; with them, the old task stops once a node is known, and the new one is placed after it has exited.
@@ -17,6 +18,7 @@ use crate::pace::Pace;
 use crate::place::Placer;
 use crate::prerequisites::check_prerequisites;
 use crate::rebalance::FailingNodes;
+use crate::side_by_side::{Fit, SideBySide, is_any_on_trial};
 use crate::slots::ServiceView;
 use crate::steps::Steps;
 use crate::target::Target;
@@ -41,6 +43,7 @@ pub struct Replacer<'v, 'a> {
     /// Found when a drain or a rebalance first wants to stop a running task.
     unstable: Option<UnstableSlots>,
     is_any_stopping: bool,
+    side_by_side: SideBySide<'a>,
 }
 
 impl<'v, 'a> Replacer<'v, 'a> {
@@ -48,6 +51,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
         Self {
             view,
             budget: Budget::new(if view.service.spec.mode.is_job() { 0 } else { pace.rules.parallelism }),
+            side_by_side: if pace.is_side_by_side { SideBySide::new(view) } else { SideBySide::default() },
             pace,
             placer,
             steps: Steps::default(),
@@ -66,6 +70,9 @@ impl<'v, 'a> Replacer<'v, 'a> {
         }
         let Some(new) = target.tasks.current else { return self.begin(target) };
         self.stop(target.tasks.superseded.iter().chain(&target.tasks.lost).copied());
+        if self.is_on_trial(target) && !new.is_held {
+            self.watch_beside(target, new);
+        }
         match target.tasks.old {
             // The next plan places another new task, on another node.
             old if (old.is_some() || target.awaits_hook)
@@ -76,6 +83,9 @@ impl<'v, 'a> Replacer<'v, 'a> {
             }
             Some((old, Replacement::Evicted)) if !old.is_running() => self.stop([old]),
             _ if target.awaits_hook => self.hold_for_hook(target, new)?,
+            Some((old, _)) if new.is_held && self.goes_beside(target) => {
+                self.start_beside(target, new, old)?
+            }
             Some(_) if new.is_held && self.was_held_only_for_hook(target, new) => {
                 self.absent_nodes.check_dependencies()?;
                 self.release(target, new)?
@@ -87,7 +97,11 @@ impl<'v, 'a> Replacer<'v, 'a> {
             }
             Some((old, _)) if self.pace.has_run_for_monitor(new) => {
                 self.check_dispensable(old)?;
-                self.stop([old]);
+                if self.goes_beside(target) && self.is_on_trial(target) {
+                    self.side_by_side.stop_with_the_others(old);
+                } else {
+                    self.stop([old]);
+                }
             }
             // It does not run, so replacing it takes nothing down.
             None if keeps_failing(new) && target.slot.tasks.len() == 1 => {
@@ -102,6 +116,69 @@ impl<'v, 'a> Replacer<'v, 'a> {
             _ => {}
         }
         Ok(())
+    }
+
+    /// True if the slot's old task serves, and its successor should start beside it whatever the other slots do.
+    fn goes_beside(&self, target: &Target<'v, 'a>) -> bool {
+        self.pace.is_side_by_side
+            && target.version == self.view.service.version
+            && target.old_if(Replacement::Outdated).is_some_and(Task::is_running)
+    }
+
+    /// True if the old tasks are kept until the slot's new one is stable. The tasks that a rollback replaces are no fallback.
+    fn is_on_trial(&self, target: &Target<'v, 'a>) -> bool {
+        let service = self.view.service;
+        self.pace.is_side_by_side
+            && target.version == service.version
+            && service.update.as_ref().is_some_and(|update| !update.phase.is_rollback())
+    }
+
+    fn watch_beside(&mut self, target: &Target<'v, 'a>, new: &Task) {
+        let is_stable = self.pace.is_stable(new);
+        if new.is_running() || is_stable {
+            let old = target.old_if(Replacement::Outdated).filter(|old| old.is_running() && new.is_running());
+            self.side_by_side.note_ready(old, is_stable);
+        } else {
+            self.side_by_side.note_starting();
+        }
+    }
+
+    fn start_beside(
+        &mut self,
+        target: &mut Target<'v, 'a>,
+        held: &Task,
+        old: &'a Task,
+    ) -> Result<(), Blocked> {
+        let has_room = self.placer.fits_beside_others(target, held);
+        if !self.is_prepared(held) {
+            if has_room {
+                self.side_by_side.note_starting();
+            }
+            return Ok(());
+        }
+        self.absent_nodes.check_dependencies()?;
+        match if has_room { self.side_by_side.claim_memory(self.view.state, held) } else { Fit::Never } {
+            Fit::Now => {
+                self.check_start(target)?;
+                self.steps.changes.push(self.placer.release_beside(target, held)?);
+                self.side_by_side.note_starting();
+                Ok(())
+            }
+            Fit::Later => Err(Blocked::new(
+                WaitCause::Predecessor,
+                Prospect::Soon,
+                "waiting for free memory on its node",
+            )),
+            // Slots that take no replica down go first, and an exit may make room.
+            Fit::Never if is_any_on_trial(self.view) || (!has_room && self.is_any_stopping) => Ok(()),
+            Fit::Never => self.make_way(target, held, old),
+        }
+    }
+
+    /// Call this after all slots have been visited. It also ends the fallbacks of a rollout that has failed.
+    pub fn finish_side_by_side(&mut self) {
+        let changes = core::mem::take(&mut self.side_by_side).finish(self.view);
+        self.steps.changes.extend(changes);
     }
 
     /// A move is optional, so it is canceled if it cannot proceed. The next plan then keeps the better task of the slot.
@@ -223,7 +300,8 @@ impl<'v, 'a> Replacer<'v, 'a> {
             return Err(Blocked::new(WaitCause::SchedulingPaused, Prospect::Soon, reason));
         }
         self.check_start(target)?;
-        if !self.has_turn(target) || self.placer.is_exhausted() {
+        let goes_beside = self.goes_beside(target);
+        if !(goes_beside || self.has_turn(target)) || self.placer.is_exhausted() {
             return Ok(());
         }
         if target.tasks.is_old_serving() || target.awaits_hook {
@@ -236,8 +314,9 @@ impl<'v, 'a> Replacer<'v, 'a> {
         let stops_first = idle_evicted.is_some() || self.stops_first(target);
         let spot = self.placer.find(target, stops_first)?;
         let is_old_serving = target.tasks.is_old_serving();
-        if spot.needs_their_room && !stops_first && is_old_serving && self.is_any_stopping {
-            // That exit may make room without taking this slot down.
+        let awaits_exits = self.is_any_stopping || !self.has_turn(target);
+        if spot.needs_their_room && !stops_first && is_old_serving && awaits_exits {
+            // The exit of another task may make room without taking this slot down.
             return Ok(());
         }
         let replaces = target.replaces();
@@ -246,14 +325,24 @@ impl<'v, 'a> Replacer<'v, 'a> {
             // The node is chosen later, so that the slot can stay with its anonymous volumes.
             check_can_stop(self.view, old)?;
         }
-        let is_held = waits_for_exit || spot.awaits_volume || target.awaits_hook;
+        // A held task's node says whether it has the memory for both.
+        let is_measured = goes_beside && self.placer.can_hold(spot.node);
+        let is_held = waits_for_exit || spot.awaits_volume || target.awaits_hook || is_measured;
         self.stop(target.tasks.superseded.iter().copied().chain(idle_evicted));
         if is_held && !self.placer.can_hold(spot.node) {
             // A later plan places the new task, after the old one has exited.
             return target.tasks.old.map_or(Ok(()), |(old, _)| self.take_down(target, old));
         }
         self.steps.changes.push(self.placer.place(target, spot.node, &replaces, is_held));
-        self.budget.set(&mut target.stage, if is_old_serving { Stage::Preparing } else { Stage::Switching });
+        let stage = match is_old_serving {
+            true if !is_held && self.pace.may_overlap() => Stage::Idle,
+            true => Stage::Preparing,
+            false => Stage::Switching,
+        };
+        self.budget.set(&mut target.stage, stage);
+        if self.is_on_trial(target) && !waits_for_exit {
+            self.side_by_side.note_starting();
+        }
         Ok(())
     }
 
@@ -286,7 +375,10 @@ impl<'v, 'a> Replacer<'v, 'a> {
         volumes::check_not_moving(self.view, held.node, &held.volumes)?;
         self.absent_nodes.check_dependencies()?;
         check_prerequisites(self.view.state, self.view.service, self.view.now_ms)?;
-        if self.is_prepared(held) && held.status.data.missing.is_none() {
+        // A release does not wait for the exit of the version before the last, which the steps may not work with.
+        let awaits_exits = self.view.service.has_safe_defaults && self.is_any_stopping;
+        if self.is_prepared(held) && held.status.data.missing.is_none() && target.hosts_hook && !awaits_exits
+        {
             self.steps.prepared_for_hook = Some(held);
         }
         if target.tasks.is_old_serving() { Ok(()) } else { Err(Blocked::by_gate(self.view.service)) }

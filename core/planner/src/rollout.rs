@@ -7,6 +7,7 @@ use crate::revival::revival;
 use crate::slots::{ServiceView, SlotView};
 use crate::status::SlotStatus;
 use crate::steps::Steps;
+use crate::strategy::Strategy;
 use crate::timers::{Progress, Timers};
 use alloc::format;
 use alloc::string::String;
@@ -198,9 +199,8 @@ fn judge_progress(
 fn fail(view: &ServiceView<'_>, cause: RolloutCause, reason: String) -> Judgment {
     // A rollback is never rolled back.
     let is_update = view.service.update.as_ref().is_some_and(|update| !update.phase.is_rollback());
-    let rolls_back = is_update
-        && !view.service.is_restoring()
-        && view.service.spec.update.on_failure == FailureAction::Rollback;
+    let rolls_back =
+        is_update && !view.service.is_restoring() && Strategy::of(view.state, view.service).rolls_back;
     let verdict = if rolls_back { roll_back(view, reason) } else { Verdict::Pause(reason) };
     Judgment { verdict: Some((verdict, Some(cause))), due_in_ms: None }
 }

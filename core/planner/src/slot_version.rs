@@ -12,18 +12,29 @@ pub struct SlotVersions<'v, 'a> {
     view: &'v ServiceView<'a>,
     canaries: BTreeSet<SlotId>,
     hook_slot: Option<SlotId>,
+    /// While the hook runs, each slot that serves may hold a task, so that its node gets the image.
+    is_side_by_side: bool,
     /// The versions that slots have. Collected when a slot is first held back.
     in_slots: OnceCell<BTreeSet<Revision>>,
 }
 
 impl<'v, 'a> SlotVersions<'v, 'a> {
-    pub fn of(view: &'v ServiceView<'a>) -> Self {
-        let versions =
-            Self { view, canaries: gate::canaries(view), hook_slot: None, in_slots: OnceCell::new() };
+    pub fn of(view: &'v ServiceView<'a>, is_side_by_side: bool) -> Self {
+        let versions = Self {
+            view,
+            canaries: gate::canaries(view),
+            hook_slot: None,
+            is_side_by_side: false,
+            in_slots: OnceCell::new(),
+        };
         let can_get_task = |slot: &SlotView<'a>| {
             versions.held_back(slot).is_some_and(|version| slot.result(view.service, version).is_none())
         };
-        Self { hook_slot: gate::hook_slot(view, can_get_task), ..versions }
+        Self { hook_slot: gate::hook_slot(view, can_get_task), is_side_by_side, ..versions }
+    }
+
+    pub fn hosts_hook(&self, slot: &SlotView<'_>) -> bool {
+        self.hook_slot == Some(slot.id)
     }
 
     /// `None` if the slot may not have the current version, and there is no other.
@@ -41,7 +52,8 @@ impl<'v, 'a> SlotVersions<'v, 'a> {
     fn admits(&self, slot: &SlotView<'_>, version: Revision) -> bool {
         let (service, container) = (self.view.service, self.view.service.container_of(version));
         if service.gates.awaiting_hook.contains(&container) {
-            version == service.version && self.hook_slot == Some(slot.id)
+            let serves = || slot.live().any(|task| task.is_running() && gate::can_stay(self.view, task));
+            version == service.version && (self.hosts_hook(slot) || (self.is_side_by_side && serves()))
         } else {
             !service.gates.awaiting_promotion.contains(&container) || self.canaries.contains(&slot.id)
         }

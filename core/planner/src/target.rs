@@ -16,6 +16,8 @@ pub struct Target<'v, 'a> {
     pub stage: Stage,
     /// True if the slot may get a held task, but must not start it or stop another one for it.
     pub awaits_hook: bool,
+    /// True if the hook runs on the node of this slot's held task. Other slots may hold one too, only to get the image.
+    pub hosts_hook: bool,
 }
 
 impl<'v, 'a> Target<'v, 'a> {
@@ -28,7 +30,15 @@ impl<'v, 'a> Target<'v, 'a> {
     ) -> Option<Self> {
         let (service, tasks) = (view.service, SlotTasks::classify(view, slot, version, adopted));
         let awaits_hook = service.gates.awaiting_hook.contains(&service.container_of(version));
-        Some(Self { slot, version, spec: service.spec_of(version)?, tasks, stage: Stage::Idle, awaits_hook })
+        Some(Self {
+            slot,
+            version,
+            spec: service.spec_of(version)?,
+            tasks,
+            stage: Stage::Idle,
+            awaits_hook,
+            hosts_hook: false,
+        })
     }
 
     /// The tasks whose place a new one takes.

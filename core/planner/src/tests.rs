@@ -20,6 +20,7 @@ mod paused;
 mod rebalancing;
 mod schedules;
 mod short_programs;
+mod side_by_side;
 mod slots;
 mod updates;
 mod upgrade;

@@ -1,8 +1,8 @@
 //! Turns the standing of each step into actions, or into the verdict once there are none.
 
 use crate::group::{Consequence, consequence};
-use crate::handback::{FailedHandover, failed_handovers};
-use crate::health::{Health, Work, failure};
+use crate::handback::{FailedTransfer, failed_transfers};
+use crate::health::{Health, failure};
 use crate::patience::STALL_MS;
 use crate::turn::{Standing, Turn, standings};
 use crate::{Action, Patience, ServiceFacts, StackFacts};
@@ -37,13 +37,13 @@ pub fn next(steps: &[ReleaseStep], facts: &StackFacts, patience: &mut Patience, 
     let all = standings(steps, facts);
     // Each kind of action can change the next kind, so one call returns only one kind.
     let mut actions = results(&all, patience);
-    let handovers = failed_handovers(steps, facts);
+    let transfers = failed_transfers(steps, facts);
     if actions.is_empty() {
-        actions.extend(handovers.iter().flat_map(FailedHandover::actions));
+        actions.extend(transfers.iter().flat_map(FailedTransfer::actions));
     }
     if actions.is_empty() {
         let others =
-            all.iter().filter(|standing| !handovers.iter().any(|failed| failed.includes(standing.index)));
+            all.iter().filter(|standing| !transfers.iter().any(|failed| failed.includes(standing.index)));
         actions.extend(others.filter_map(|standing| with_group(steps, standing)));
     }
     if actions.is_empty() {
@@ -53,7 +53,7 @@ pub fn next(steps: &[ReleaseStep], facts: &StackFacts, patience: &mut Patience, 
     }
     if !actions.is_empty() {
         Next::Act(actions)
-    } else if handovers.is_empty() && !all.iter().any(is_busy) {
+    } else if transfers.is_empty() && !all.iter().any(is_busy) {
         verdict(&all, facts, patience)
     } else if facts.is_scheduling_paused {
         Next::Wait(ReleaseWait::SchedulingPaused)
@@ -86,7 +86,9 @@ fn results(all: &[Standing<'_>], patience: &mut Patience) -> Vec<Action> {
             {
                 Some(StepState::Unchanged)
             }
-            (Some(Health::Working(work)), _) => after_limit(standing.index, work, patience),
+            (Some(Health::Working(work)), _) => {
+                patience.after_limit(standing.index, work).map(StepState::Failed)
+            }
             _ if standing.step.state == StepState::Unchanged => as_dependency(standing.index, all, patience),
             _ if !standing.step.is_pending() => None,
             (_, Turn::Never(failed)) => Some(StepState::Skipped(failed.clone())),
@@ -118,15 +120,6 @@ fn is_needed(kept: &Standing<'_>, all: &[Standing<'_>]) -> bool {
             || (step.kind == StepKind::Prune && !is_job)
     };
     steps().any(ReleaseStep::is_pending) && waiting.any(needs)
-}
-
-fn after_limit(index: usize, work: &Work, patience: &mut Patience) -> Option<StepState> {
-    let Some(limit) = &work.limit else {
-        patience.suspend(index);
-        return None;
-    };
-    let is_over = patience.stalled_ms(index, &limit.failure.error) >= limit.after_ms;
-    is_over.then(|| StepState::Failed(StepFailure { details: work.details.clone(), ..limit.failure.clone() }))
 }
 
 fn as_dependency(index: usize, all: &[Standing<'_>], patience: &mut Patience) -> Option<StepState> {

@@ -3,7 +3,12 @@
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{HookState, ServiceUpdate, TaskState, TaskStatus};
+use swarm_model::{FailureReason, HookState, ServiceUpdate, TaskState, TaskStatus};
+
+/// How long a service waits for the health of one on which it depends without a condition.
+const COURTESY_MS: u64 = 10_000;
+/// A database takes longer, and is not restarted in the meantime. Its status may change each minute, which begins the wait again.
+const COURTESY_WITH_DATA_MS: u64 = 45_000;
 
 #[derive(Debug, Clone, Default)]
 pub struct StackFacts {
@@ -49,6 +54,11 @@ pub struct ServiceFacts {
     pub obstacle: Option<String>,
     /// The obstacle is a node without its daemon. The rollout outlasts that, so the release has to as well.
     pub awaits_daemon: bool,
+    pub has_volumes: bool,
+    /// Some slots were down before the change, and do not count against it.
+    pub may_lack_tasks: bool,
+    /// Its new tasks run beside the old ones, and nothing need wait for the exit of those.
+    pub is_side_by_side: bool,
     /// Those with a node, the most recently changed one last.
     pub tasks: Vec<TaskFacts>,
 }
@@ -74,6 +84,8 @@ pub struct TaskFacts {
     pub slot: u32,
     pub wanted: bool,
     pub status: TaskStatus,
+    /// The time since its node last reported a change.
+    pub status_age_ms: u64,
 }
 
 impl ServiceFacts {
@@ -99,6 +111,17 @@ impl ServiceFacts {
     /// True if a rollout needs no operator to end. A restart can turn a rollback into an update with canaries.
     pub(crate) fn is_moving(&self) -> bool {
         self.is_in_update() && !self.is_promotable
+    }
+
+    /// True if a service that depends on this one without a condition may start. The wait for its health is only a courtesy, because the
+    /// health check may need that very service.
+    pub(crate) fn has_started<'t>(&self, mut tasks: impl Iterator<Item = &'t TaskFacts>) -> bool {
+        let courtesy_ms = if self.has_volumes { COURTESY_WITH_DATA_MS } else { COURTESY_MS };
+        tasks.any(|task| {
+            task.is_running()
+                || task.status.failure() == Some(FailureReason::Unhealthy)
+                || (task.status.has_running_container() && task.status_age_ms >= courtesy_ms)
+        })
     }
 
     /// True if it can serve those that depend on it, in whichever version.

@@ -94,7 +94,7 @@ fn follows(steps: &[ReleaseStep], step: &ReleaseStep, service: &ServiceFacts) ->
     let is_left_to_planner = step.rollback == GroupRollback::Asks
         && step.failure().is_some_and(|failure| failure.cause == FailureCause::HookFailed);
     // A port or route that the service has taken over would close.
-    let is_taker = !step.handover(steps).is_empty();
+    let is_taker = !step.transfer(steps).is_empty();
     step.kind != StepKind::Prepare && !is_left_to_planner && !is_taker && may_roll_back(step, service)
 }
 

@@ -1,16 +1,14 @@
-//! Reverses a handover whose taker does not serve, so that the services which gave up a port, a route or storage for it serve again.
+//! Reverses a failed transfer. In a transfer, one service, the holder, gives up a port, a route or storage for another, the taker.
 //!
 //! The steps are reversed from the last to the first. The manager has validated each state in between, so no port has two owners.
 
 use crate::{Action, ServiceFacts, StackFacts, TaskFacts, group};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use swarm_model::{
-    GroupRollback, Handback, ReleaseStep, Reversal, StepKind, StepState, Undo, join_overlapping,
-};
+use swarm_model::{Handback, ReleaseStep, Reversal, StepKind, StepState, Undo, join_overlapping};
 
-/// Handovers with a service in common fail as one, because a service that returns needs all that it has given up.
-pub struct FailedHandover<'r> {
+/// Transfers with a service in common fail as one, because a service that returns needs all that it has given up.
+pub struct FailedTransfer<'r> {
     /// The object that has failed.
     culprit: &'r str,
     /// The steps of its services, with their positions.
@@ -19,10 +17,10 @@ pub struct FailedHandover<'r> {
 }
 
 /// Those that still have steps to reverse.
-pub fn failed_handovers<'r>(steps: &'r [ReleaseStep], facts: &'r StackFacts) -> Vec<FailedHandover<'r>> {
-    let own = steps.iter().map(|step| BTreeSet::from_iter(step.handover(steps)));
-    let handovers = join_overlapping(own.filter(|services| !services.is_empty()));
-    handovers.iter().filter_map(|services| FailedHandover::find(services, steps, facts)).collect()
+pub fn failed_transfers<'r>(steps: &'r [ReleaseStep], facts: &'r StackFacts) -> Vec<FailedTransfer<'r>> {
+    let own = steps.iter().map(|step| BTreeSet::from_iter(step.transfer(steps)));
+    let transfers = join_overlapping(own.filter(|services| !services.is_empty()));
+    transfers.iter().filter_map(|services| FailedTransfer::find(services, steps, facts)).collect()
 }
 
 /// The object whose failure has ended the step.
@@ -42,18 +40,18 @@ fn is_down(step: &ReleaseStep, facts: &StackFacts) -> bool {
     ended_by(step).is_some() && !serves
 }
 
-impl<'r> FailedHandover<'r> {
+impl<'r> FailedTransfer<'r> {
     fn find(services: &BTreeSet<&str>, all: &'r [ReleaseStep], facts: &'r StackFacts) -> Option<Self> {
         let mut steps = Vec::from_iter(all.iter().enumerate());
         steps.retain(|(_, step)| step.kind != StepKind::Provide && services.contains(step.name.as_str()));
         let has_begun =
             steps.iter().any(|(_, step)| matches!(step.handback, Handback::Done(_) | Handback::Failed));
-        let takers = steps.iter().map(|(_, step)| *step).filter(|step| !step.handover(all).is_empty());
+        let takers = steps.iter().map(|(_, step)| *step).filter(|step| !step.transfer(all).is_empty());
         let culprit = takers.filter(|taker| has_begun || is_down(taker, facts)).find_map(ended_by)?;
-        let handover = Self { culprit, steps, facts };
+        let transfer = Self { culprit, steps, facts };
         let is_due = has_begun
-            || (handover.has_made_way() && handover.steps().all(|step| handover.is_safe_for_data(step)));
-        (is_due && handover.last_reversible().is_some()).then_some(handover)
+            || (transfer.has_made_way() && transfer.steps().all(|step| transfer.is_safe_for_data(step)));
+        (is_due && transfer.last_reversible().is_some()).then_some(transfer)
     }
 
     fn steps(&self) -> impl DoubleEndedIterator<Item = &'r ReleaseStep> + Clone {
@@ -86,15 +84,15 @@ impl<'r> FailedHandover<'r> {
             && self.steps().flat_map(ReleaseStep::former_writers).any(|name| name == step.name)
     }
 
-    /// An older program gets data that a newer one has opened only on request, and no service gets its port back without its data.
+    /// True if reversing this step is safe for the data. A holder that cannot get its data back does not get its port back either.
     fn is_safe_for_data(&self, step: &ReleaseStep) -> bool {
         match step.handback {
             Handback::Needless => true,
             Handback::Impossible => !step.takes_data(),
             _ if step.undo == Undo::Done => true,
             _ if step.takes_data() => {
-                let asks = step.rollback == GroupRollback::Asks || self.has_not_started(step);
-                asks && is_down(step, self.facts)
+                (step.may_data_return(step.rollback) || self.has_not_started(step))
+                    && is_down(step, self.facts)
             }
             _ => !self.gives_data(step) || self.may_roll_back(step),
         }

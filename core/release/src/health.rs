@@ -35,6 +35,8 @@ pub struct Work {
     pub details: String,
     /// `None` if something else ends the wait: the planner, a timeout, a grace period or the end of a job.
     pub limit: Option<Limit>,
+    /// Until a node gives up on a starting container; 0 if none is due to.
+    pub time_left_ms: u64,
 }
 
 /// The failure that follows if nothing changes for some time.
@@ -48,7 +50,7 @@ pub fn failure(cause: FailureCause, error: impl Into<String>) -> StepFailure {
 }
 
 fn working(phase: ServicePhase, text: String) -> Health {
-    Health::Working(Work { phase, text, details: String::new(), limit: None })
+    Health::Working(Work { phase, text, details: String::new(), limit: None, time_left_ms: 0 })
 }
 
 /// For a step that has been taken or adopted.
@@ -59,6 +61,10 @@ pub fn health(step: &ReleaseStep, facts: &StackFacts) -> Health {
     let Some(service) = facts.services.get(&step.name) else {
         return Health::Failed(failure(FailureCause::Rejected, "it is no longer in the stack"));
     };
+    of_service(step, service)
+}
+
+pub fn of_service(step: &ReleaseStep, service: &ServiceFacts) -> Health {
     if let Some(failure) = find_failure(step, service) {
         return Health::Failed(failure);
     }
@@ -161,7 +167,7 @@ fn will_not_run(service: &ServiceFacts, status: &TaskStatus) -> bool {
     match status.state {
         TaskState::Failed => service.given_up > 0,
         TaskState::Starting => {
-            !service.is_good && (status.failures >= MAX_FAILURES || status.lacked_http_response())
+            !service.is_good && (status.failures >= MAX_FAILURES || status.has_timed_out())
         }
         _ => false,
     }
@@ -179,7 +185,7 @@ fn has_converged(step: &ReleaseStep, service: &ServiceFacts) -> bool {
     if service.is_job {
         return service.completed >= service.wanted;
     }
-    service.is_good && (service.update.is_some() || has_all_tasks(service))
+    service.is_good && (service.update.is_some() || service.may_lack_tasks || has_all_tasks(service))
 }
 
 fn has_all_tasks(service: &ServiceFacts) -> bool {
@@ -194,8 +200,9 @@ fn after_stopping(step: &ReleaseStep, service: &ServiceFacts) -> Health {
     // Right after scaling down, the scheduler has not yet chosen the tasks to stop.
     let slots: BTreeSet<u32> =
         reachable.iter().filter(|task| task.wanted && task.slot > 0).map(|task| task.slot).collect();
-    let stopping =
-        reachable.iter().filter(|task| !task.wanted).count() + slots.len().saturating_sub(service.wanted);
+    let is_awaited = |task: &TaskFacts| task.is_current || !service.is_side_by_side || service.wanted == 0;
+    let stopping = reachable.iter().filter(|task| !task.wanted && is_awaited(task)).count()
+        + slots.len().saturating_sub(service.wanted);
     if stopping > 0 {
         return working(ServicePhase::Stopping, format!("{}, {stopping} stopping", counts(service)));
     }
@@ -238,7 +245,14 @@ fn starting(service: &ServiceFacts) -> Work {
     } else {
         ServicePhase::Starting
     };
-    Work { limit: limit(service, &text), phase, text, details }
+    let time_left_ms = service.current().filter_map(time_left_ms).min().unwrap_or_default();
+    Work { limit: limit(service, &text), phase, text, details, time_left_ms }
+}
+
+fn time_left_ms(task: &TaskFacts) -> Option<u64> {
+    (u64::from(task.status.start.time_left_s) * 1_000)
+        .checked_sub(task.status_age_ms)
+        .filter(|left_ms| *left_ms > 0)
 }
 
 fn limit(service: &ServiceFacts, text: &str) -> Option<Limit> {
@@ -279,7 +293,8 @@ fn keeps_exiting(service: &ServiceFacts) -> bool {
     !service.is_good && is_endless && active().any(|task| !task.is_running())
 }
 
-fn unexpected_exits(status: &TaskStatus) -> u32 {
+/// How often the task has exited with 0 and restarted, although it is not periodic. Returns 0 unless its last attempt ended that way.
+pub fn unexpected_exits(status: &TaskStatus) -> u32 {
     let unexpected = status.last_attempt.as_ref().filter(|end| end.failure.is_none() && !end.is_periodic);
     unexpected.map_or(0, |end| end.number.saturating_sub(status.failures))
 }

@@ -11,7 +11,7 @@
 //! 3. `group`: the services that stop or roll back with one that has failed. `handback` restores those that made way for it.
 //! 4. `decide`: the actions and the verdict. `patience` ends the waits that make no progress.
 //!
-//! `progress` describes the same for users. The crate is `no_std`, so it has no I/O, clocks or randomness.
+//! `progress` describes the same for users, and `single` judges the `service` commands by it. The crate is `no_std`, so it has no I/O, clocks or randomness.
 #![no_std]
 
 extern crate alloc;
@@ -24,6 +24,7 @@ mod handback;
 mod health;
 mod patience;
 mod progress;
+mod single;
 mod takeover;
 #[cfg(test)]
 mod tests;
@@ -32,6 +33,7 @@ mod turn;
 pub use action::Action;
 pub use decide::{Next, after_rejection, next};
 pub use facts::{HookFacts, ServiceFacts, StackFacts, TaskFacts};
-pub use health::MAX_FAILURES;
+pub use health::{MAX_FAILURES, unexpected_exits};
 pub use patience::Patience;
 pub use progress::progress;
+pub use single::{ServiceResult, judge_service};

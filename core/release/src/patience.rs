@@ -1,7 +1,9 @@
 //! Measures how long a step has waited without progress. The times are not replicated, so a new leader begins them again.
 
+use crate::health::Work;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
+use swarm_model::StepFailure;
 
 /// A rollout gets the same time.
 pub const STALL_MS: u64 = 10 * 60_000;
@@ -52,9 +54,14 @@ impl Patience {
         stall.total_ms
     }
 
-    /// Stops the step's timer during a wait that has its own end.
-    pub(crate) fn suspend(&mut self, step: usize) {
-        self.stalls.entry(step).or_default().last_ms = None;
+    /// The failure of a step that has used up its time. The timer stops during a wait that has its own end.
+    pub(crate) fn after_limit(&mut self, step: usize, work: &Work) -> Option<StepFailure> {
+        let Some(limit) = &work.limit else {
+            self.stalls.entry(step).or_default().last_ms = None;
+            return None;
+        };
+        let is_over = self.stalled_ms(step, &limit.failure.error) >= limit.after_ms;
+        is_over.then(|| StepFailure { details: work.details.clone(), ..limit.failure.clone() })
     }
 
     pub(crate) fn reset(&mut self, step: usize) {

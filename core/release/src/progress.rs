@@ -40,7 +40,7 @@ fn handback(steps: &[ReleaseStep], service: &str) -> &'static str {
         (Handback::Done(Reversal::Recreation), "was created again, because its replacement failed"),
         (
             Handback::Done(Reversal::Rollback),
-            "was rolled back, because the move of a port, route or volume failed",
+            "was rolled back, because the transfer of a port, route or volume failed",
         ),
         (
             Handback::Done(Reversal::PortsAndRoutes),
@@ -66,6 +66,7 @@ fn describe(standing: &Standing<'_>, facts: &StackFacts, is_providing: bool) -> 
         details: String::new(),
         cause: None,
         handback: String::new(),
+        time_left_ms: 0,
         is_due: is_providing || (step.is_pending() && matches!(standing.turn, Turn::Now)),
     };
     let counts = standing.service.map(counts).unwrap_or_default();
@@ -91,9 +92,11 @@ fn describe(standing: &Standing<'_>, facts: &StackFacts, is_providing: bool) -> 
         (StepState::Unchanged, _) => {
             line(ServicePhase::Unchanged, standing.service.map(unchanged).unwrap_or_default())
         }
-        (_, Some(Health::Working(work))) => {
-            ServiceProgress { details: work.details.clone(), ..line(work.phase, work.text.clone()) }
-        }
+        (_, Some(Health::Working(work))) => ServiceProgress {
+            details: work.details.clone(),
+            time_left_ms: work.time_left_ms,
+            ..line(work.phase, work.text.clone())
+        },
         (_, Some(Health::Promotable)) => line(ServicePhase::AwaitingPromotion, counts),
         _ if step.is_removal() => line(ServicePhase::Removed, left_on_down_nodes(step, facts)),
         // The leader has yet to record a result.

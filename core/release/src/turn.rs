@@ -158,7 +158,13 @@ impl<'r> Pass<'r> {
 
     fn needs_recovery(&self, wait: &StepWait, other: &Standing<'_>) -> bool {
         let must_run = wait.is_required && matches!(wait.until, Until::Started | Until::Converged);
-        must_run && !self.facts.is_scheduling_paused && !other.service.is_some_and(ServiceFacts::is_up)
+        let has_started = |service: &ServiceFacts| {
+            wait.until == Until::Started
+                && service.has_started(service.tasks.iter().filter(|task| task.wanted))
+        };
+        must_run
+            && !self.facts.is_scheduling_paused
+            && !other.service.is_some_and(|service| service.is_up() || has_started(service))
     }
 
     fn has_reached(&self, other: &Standing<'_>, until: Until) -> bool {
@@ -170,7 +176,7 @@ impl<'r> Pass<'r> {
             _ if service.awaits_hook => false,
             (Until::Migrated, _) => true,
             // A whole stack can be stored before scheduling resumes.
-            (Until::Started, _) => service.running() > 0 || self.facts.is_scheduling_paused,
+            (Until::Started, _) => service.has_started(service.current()) || self.facts.is_scheduling_paused,
             (Until::Promoted, _) => !service.awaits_promotion,
             (Until::Converged | Until::Finished, _) => false,
         }

@@ -45,9 +45,28 @@ fn is_same_template(a: &StoredSpec, b: &StoredSpec) -> bool {
     }
 }
 
+/// Says which settings for rollouts a service has. Its stored rules cannot, because they have the defaults filled in.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct UpdateSettings {
+    pub has_update_config: bool,
+    pub has_rollback_config: bool,
+    pub has_rollback_order: bool,
+}
+
+impl UpdateSettings {
+    pub fn of(spec: &StoredSpec) -> Self {
+        let ServiceSpec { update, rollback, .. } = ServiceSpec::parse(&spec.document).unwrap_or_default();
+        Self {
+            has_update_config: update != Default::default(),
+            has_rollback_config: rollback != Default::default(),
+            has_rollback_order: rollback.order.is_some(),
+        }
+    }
+}
+
 /// True if the service has any update settings of its own.
 pub fn has_update_config(spec: &StoredSpec) -> bool {
-    ServiceSpec::parse(&spec.document).is_ok_and(|spec| spec.update != Default::default())
+    UpdateSettings::of(spec).has_update_config
 }
 
 /// True if the restart policies differ in how they handle exit code 0.

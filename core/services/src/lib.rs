@@ -8,7 +8,7 @@
 //! - `document/`: reads and validates a spec
 //! - `container/`: describes a task's container
 //! - `work.rs`: the next step of a task on its node
-//! - `http_gate/`: the wait for a routed container's first HTTP response
+//! - `probe_gate/`: the wait for a routed container's first HTTP response
 //! - `data_changes/`: what a deploy does to the data of services
 //! - `anonymous/`: the anonymous volumes that a container gets
 //! - `schedule/`: cron schedules
@@ -28,8 +28,8 @@ mod engine_errors;
 mod engine_run;
 mod expand;
 mod file_access;
+mod first_check;
 mod health;
-mod http_gate;
 mod local_image;
 mod login;
 mod manual_start;
@@ -39,11 +39,13 @@ mod output;
 mod ownership;
 mod placeholders;
 mod plain_restart;
+mod probe_gate;
 mod redact;
 mod replica_volumes;
 mod restart;
 mod schedule;
 mod secrets_and_configs;
+mod start_wait;
 mod step_job;
 mod stop_delay;
 mod stored_data;
@@ -57,12 +59,12 @@ pub use anonymous::{
     SlotVolumes, VolumeClaim, VolumeRole, anonymous_mounts, hidden_volumes, task_after_step,
 };
 pub use compare::{
-    has_update_config, is_same_container, same_container_versions, treats_success_differently,
+    UpdateSettings, has_update_config, is_same_container, same_container_versions, treats_success_differently,
 };
 pub use container::{
     ContainerFile, ContainerNetwork, ContainerRequest, FetchedContents, FieldError, ForeignVolume, Host,
-    Relabel, RequestError, SecretOrConfigContentsError, StackVolume, container_request, file_contents,
-    task_name,
+    LogDefaults, Relabel, RequestError, SecretOrConfigContentsError, StackVolume, container_request,
+    file_contents, health_check_calls, task_name,
 };
 pub use data_changes::{
     DataChanges, LeftBehind, Neighbor, NewWriter, Predecessor, PredecessorKind, Revival, SecondWriter,
@@ -77,8 +79,8 @@ pub use engine_errors::EngineErrors;
 pub use engine_run::{ENGINE_RUN_LABEL, EngineRun};
 pub use expand::{ExpandError, Position};
 pub use file_access::{FileAccess, FileOwnerError, IdMap};
+pub use first_check::{CheckCommand, FirstCheck};
 pub use health::{Health, HealthFacts};
-pub use http_gate::{GateCheck, HttpGate, HttpProbe, ProbeFailure, gated_readiness, probed_address};
 pub use local_image::{
     CompletedPull, ForcedUpdate, ImageUse, LoadedImages, LocalImage, PulledImages, engine_image_name,
     is_replaced,
@@ -93,6 +95,7 @@ pub use ownership::{
     free_container_name, previous_container_name, role_by_name,
 };
 pub use plain_restart::may_skip_hook;
+pub use probe_gate::{GateCheck, Probe, ProbeFailure, ProbeGate, is_gated};
 pub use redact::{SpecView, document_without_labels, is_stack_label, template_without_labels};
 pub use replica_volumes::{
     SharedWrites, check_replica_writes, replica_volume_warning, unconfirmed_shared_writes,
@@ -100,10 +103,12 @@ pub use replica_volumes::{
 pub use restart::restarts_after_unknown_exit;
 pub use schedule::{next_due_ms, read_backup_policy, read_backups};
 pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};
+pub use start_wait::StartFindings;
 pub use step_job::{StepPlace, step_job};
 pub use stop_delay::StopDelay;
 pub use stored_data::{
-    data_left_behind, has_mount_at, hook_output_warnings, moves_stop_first, updates_start_first,
+    data_left_behind, has_mount_at, has_writable_data, hook_output_warnings, moves_stop_first,
+    updates_start_first,
 };
 pub use swarm_spec::image::canonical as canonical_image;
 pub use swarm_spec::{
@@ -112,5 +117,5 @@ pub use swarm_spec::{
 };
 pub use unprivileged::describe_host_access;
 pub use work::{
-    Action, Container, ContainerState, ExitCause, RESET_FAILURES_AFTER, TaskHistory, refuse_task,
+    Action, Container, ContainerState, ExitCause, RESET_FAILURES_AFTER, StartRules, TaskHistory, refuse_task,
 };

@@ -27,6 +27,14 @@ pub fn last_lines(log: &[u8], is_tty: bool) -> String {
     [CUT_MARK, plain.get(begin..).unwrap_or_default()].concat()
 }
 
+/// The last lines of a container, then those of its health check. Either may be empty.
+pub(crate) fn with_check_output(of_container: &str, of_check: &str) -> String {
+    match (of_container, of_check) {
+        (only, "") | ("", only) => only.into(),
+        _ => [of_container, " / health check: ", of_check].concat(),
+    }
+}
+
 /// Collects the characters that a terminal would show.
 struct VisibleText(String);
 

@@ -15,6 +15,11 @@ pub fn data_left_behind(service: &Service, task: &Task) -> Vec<DataMount> {
     template.unwrap_or_default().data_left_behind(&task.status.data.anonymous_volumes)
 }
 
+/// See [`TaskTemplate::has_writable_data`].
+pub fn has_writable_data(spec: &StoredSpec) -> bool {
+    TaskTemplate::parse(&spec.template).is_ok_and(|template| template.has_writable_data())
+}
+
 /// See [`swarm_spec::ServiceSpec::moves_stop_first`].
 pub fn moves_stop_first(spec: &StoredSpec) -> bool {
     parse_stored(spec).moves_stop_first()

@@ -27,5 +27,7 @@ pub fn task(template: &str) -> AssignedTask {
         expected_volumes: Vec::new(),
         is_probed: false,
         macvlans: Vec::new(),
+        has_safe_defaults: false,
+        must_serve: Default::default(),
     }
 }

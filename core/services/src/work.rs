@@ -1,8 +1,11 @@
 //! Decides what a node does next for one of its tasks, from what its engine says about the task's last container.
 
+use crate::first_check::FirstCheck;
 use crate::health::Health;
-use crate::http_gate::{GateStatus, HttpGate};
+use crate::output::with_check_output;
+use crate::probe_gate::ProbeGate;
 use crate::restart::{AfterExit, Attempts, CountedAttempts, after_exit, is_periodic, is_used_up, pause};
+use crate::start_wait::StartWait;
 use crate::stop_delay::StopDelay;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -10,8 +13,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use swarm_model::{
-    AssignedTask, AttemptEnd, DataStatus, FailureReason, MissingData, PublishedPort, RegistryLogin,
-    TaskState, TaskStatus,
+    AssignedTask, AttemptEnd, DataStatus, FailureReason, Headroom, MissingData, PublishedPort, RegistryLogin,
+    StartStatus, TaskState, TaskStatus,
 };
 use swarm_spec::RestartPolicy;
 
@@ -23,7 +26,7 @@ pub const RESET_FAILURES_AFTER: Duration = Duration::from_secs(300);
 pub struct Container {
     pub id: String,
     pub state: ContainerState,
-    /// The last output of a failed container, or the output of an unhealthy container's health check.
+    /// Its last log lines if it has exited or [`TaskHistory::needs_log`], else the output of its last health check.
     pub output: String,
     /// The host ports that are mapped to it.
     pub ports: Vec<PublishedPort>,
@@ -33,13 +36,13 @@ pub struct Container {
 
 impl Container {
     /// Why this running container has to be replaced.
-    fn fault(&self, is_in_start_period: bool) -> Option<(FailureReason, String)> {
+    fn fault(&self, may_be_unhealthy: bool) -> Option<(FailureReason, String)> {
         match (&self.lost_network, &self.state) {
             (Some(network), _) => Some((
                 FailureReason::NetworkLost,
                 format!("container was disconnected from network {network}"),
             )),
-            (None, ContainerState::Running(Health::Unhealthy)) if !is_in_start_period => {
+            (None, ContainerState::Running(Health::Unhealthy)) if !may_be_unhealthy => {
                 Some((FailureReason::Unhealthy, "unhealthy container".to_string()))
             }
             (None, _) => None,
@@ -118,7 +121,40 @@ pub struct TaskHistory {
     pub stop_delay: StopDelay,
     is_signaled: bool,
     data: DataStatus,
-    pub http_gate: HttpGate,
+    pub probe_gate: ProbeGate,
+    pub first_check: FirstCheck,
+    pub start_rules: StartRules,
+    start: StartProgress,
+    headroom: Option<Headroom>,
+}
+
+/// What decides how patient the node is with the last container.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct StartRules {
+    /// It may be migrating that data, so it is not stopped for being slow to start.
+    pub holds_data: bool,
+    pub start_period: Duration,
+}
+
+/// How far the last container has come.
+#[derive(Debug, Clone, Default)]
+struct StartProgress {
+    container: String,
+    has_been_healthy: bool,
+    /// The output of the health check when that used up its retries.
+    check_output: Option<String>,
+    lateness: Lateness,
+    /// The last message, and the seconds that were left when it was new. A countdown would cost a report each second.
+    announced: (String, u32),
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Lateness {
+    #[default]
+    InTime,
+    /// The next step has the log lines for the report.
+    Late,
+    Reported,
 }
 
 impl TaskHistory {
@@ -130,7 +166,8 @@ impl TaskHistory {
     }
 
     /// Call this when the node has the image of a held task.
-    pub fn note_prepared(&mut self) {
+    pub fn note_prepared(&mut self, headroom: Option<Headroom>) {
+        self.headroom = headroom;
         self.is_prepared = true;
         self.data.missing = None;
         self.next_start = None;
@@ -157,6 +194,17 @@ impl TaskHistory {
     /// Takes what `found` says about the anonymous volumes of the last container.
     pub fn note_anonymous_volumes(&mut self, found: DataStatus) {
         self.data = DataStatus { missing: self.data.missing.take(), ..found };
+    }
+
+    /// True if `next` will report this container's last log lines.
+    pub fn needs_log(&self, container: &Container) -> bool {
+        self.is_new_end(container)
+            || (self.start.container == container.id && self.start.lateness == Lateness::Late)
+    }
+
+    /// True if the last container has missed its deadline, and keeps running.
+    pub fn is_late(&self) -> bool {
+        self.start.lateness != Lateness::InTime
     }
 
     /// True if `next` will count this container's exit.
@@ -215,12 +263,23 @@ impl TaskHistory {
             (None, Some(container)) => self.watch(task, container, next_expiry, now),
             (None, None) => self.start(task, policy, now),
         };
+        let is_starting = running.is_some() && state == TaskState::Starting && task.wanted;
+        let check_output = self.start.check_output.as_ref().filter(|_| is_starting && !self.is_late());
         let status = TaskStatus {
             state,
+            start: StartStatus {
+                serves: self.probe_gate.serves().clone(),
+                headroom: self.headroom.or(task.status.start.headroom),
+                time_left_s: if is_starting && self.start.announced.0 == message {
+                    self.start.announced.1
+                } else {
+                    0
+                },
+            },
             message: if state == TaskState::Complete { String::new() } else { message },
             container: container.map(|container| container.id.clone()).unwrap_or_default(),
             exit_code: self.exit_code,
-            output: self.output.clone(),
+            output: check_output.unwrap_or(&self.output).clone(),
             ports: match running {
                 Some(container) if state == TaskState::Running => container.ports.clone(),
                 Some(_) | None => Vec::new(),
@@ -292,6 +351,13 @@ impl TaskHistory {
                 self.exit_code = Some(*exit_code);
                 self.forgive_after_long_run(now);
                 let (failure, message) = self.judge_exit(container, *exit_code, cause);
+                let is_early = self.started.is_none_or(|started| now < started + RESET_FAILURES_AFTER);
+                // An early exit with 0 can fail a rollout, unless it is what the service is for.
+                if failure.is_none()
+                    && (!is_early || !task.wanted || task.is_job || is_periodic(policy, task.is_job))
+                {
+                    self.output.clear();
+                }
                 // An exit after the stop signal is not a failure, whatever its code.
                 let failure = if self.is_signaled { None } else { failure };
                 self.end_attempt(failure, message, container.id.clone());
@@ -323,18 +389,18 @@ impl TaskHistory {
         // The same message as Docker's, because scripts look for it.
         let exit = format!("task: non-zero exit ({exit_code})");
         if matches!(cause, ExitCause::Process | ExitCause::OutOfMemory) {
-            if broken == Some(FailureReason::NoHttpResponse) {
-                self.output.clone_from(&container.output);
-                return (broken, self.reason.clone());
-            }
             if let Some(failure) = broken {
-                // The output of the health check is kept: it says more than that of the container, which was stopped.
-                let message =
-                    if exit_code == 0 { self.reason.clone() } else { format!("{exit}: {}", self.reason) };
-                return (Some(failure), message);
+                let check_output =
+                    if failure == FailureReason::Unhealthy { self.output.as_str() } else { "" };
+                self.output = with_check_output(&container.output, check_output);
+                let has_own_code = exit_code != 0 && failure != FailureReason::NoHttpResponse;
+                return (
+                    broken,
+                    if has_own_code { format!("{exit}: {}", self.reason) } else { self.reason.clone() },
+                );
             }
             if exit_code == 0 {
-                self.output.clear();
+                self.output.clone_from(&container.output);
                 return (None, "exited with code 0, restarting".to_string());
             }
         }
@@ -354,10 +420,15 @@ impl TaskHistory {
     }
 
     fn end_attempt(&mut self, failure: Option<FailureReason>, message: String, container: String) {
-        let number = self.last_attempt.as_ref().map_or(0, |attempt| attempt.number).saturating_add(1);
-        self.failures = self.failures.saturating_add(failure.is_some_and(FailureReason::is_own).into());
         self.started = None;
         self.start_period_end = None;
+        self.start = StartProgress::default();
+        self.record_attempt(failure, message, container);
+    }
+
+    fn record_attempt(&mut self, failure: Option<FailureReason>, message: String, container: String) {
+        let number = self.last_attempt.as_ref().map_or(0, |attempt| attempt.number).saturating_add(1);
+        self.failures = self.failures.saturating_add(failure.is_some_and(FailureReason::is_own).into());
         self.reason.clone_from(&message);
         self.last_attempt = Some(AttemptEnd { number, failure, message, container, is_periodic: false });
     }
@@ -393,7 +464,9 @@ impl TaskHistory {
 
     /// Resets the failure count if the container has run for `RESET_FAILURES_AFTER`. Returns the time of a reset that is still due.
     fn forgive_after_long_run(&mut self, now: Duration) -> Option<Duration> {
-        let forgiven_at = self.started.filter(|_| !self.http_gate.is_closed())? + RESET_FAILURES_AFTER;
+        let has_never_been_healthy = !self.start.container.is_empty() && !self.start.has_been_healthy;
+        let is_starting = self.probe_gate.is_closed() || has_never_been_healthy;
+        let forgiven_at = self.started.filter(|_| !is_starting)? + RESET_FAILURES_AFTER;
         if now >= forgiven_at {
             self.failures = 0;
             self.has_run_well = true;
@@ -429,27 +502,92 @@ impl TaskHistory {
         next_expiry: Option<Duration>,
         now: Duration,
     ) -> (Action, TaskState, String) {
-        self.started.get_or_insert(now);
+        let started = *self.started.get_or_insert(now);
         self.broken = None;
+        self.note_health(task, container);
         let start_period_end = self.repeat_start_period(&container.state, now);
-        if let Some((failure, reason)) = container.fault(start_period_end.is_some()) {
+        let is_spared = self.start_rules.holds_data && !self.start.has_been_healthy;
+        if let Some((failure, reason)) = container.fault(start_period_end.is_some() || is_spared) {
             return self.stop_broken(container, failure, reason);
         }
-        let (state, message, gate_due) = match self.http_gate.status(self.all_failures(task), now) {
-            GateStatus::Failed(reason) => {
-                return self.stop_broken(container, FailureReason::NoHttpResponse, reason);
+        let (action, state, message) = match self.probe_gate.wait(self.all_failures(task)) {
+            Some(wait) if !self.start_rules.holds_data && wait.end().is_some_and(|end| end <= now) => {
+                return self.stop_broken(container, FailureReason::NoHttpResponse, wait.error);
             }
-            GateStatus::Waiting { message, wake_at } => (TaskState::Starting, message, wake_at),
-            GateStatus::Open if container.state == ContainerState::Running(Health::Healthy) => {
-                (TaskState::Running, String::new(), None)
+            Some(wait) => self.wait_for_start(container, &wait, now),
+            None if container.state == ContainerState::Running(Health::Healthy) => {
+                (Action::Wait, TaskState::Running, String::new())
             }
-            GateStatus::Open => {
-                (TaskState::Starting, "waiting for the first health check to pass".to_string(), None)
+            None => {
+                let is_unhealthy = is_spared && self.start.check_output.is_some();
+                let wait = StartWait::for_health_check(started, self.start_rules.start_period, is_unhealthy);
+                self.wait_for_start(container, &wait, now)
             }
         };
+        let start_due = if let Action::WaitUntil(at) = action { Some(at) } else { None };
         let next_reset = self.forgive_after_long_run(now);
-        let wake_at = [next_reset, next_expiry, start_period_end, gate_due].into_iter().flatten().min();
+        let wake_at = [next_reset, next_expiry, start_period_end, start_due].into_iter().flatten().min();
         (wake_at.map_or(Action::Wait, Action::WaitUntil), state, message)
+    }
+
+    fn note_health(&mut self, task: &AssignedTask, container: &Container) {
+        if self.start.container != container.id {
+            // The managers' record outlives the daemon.
+            let has_been_healthy =
+                task.status.state == TaskState::Running && task.status.container == container.id;
+            self.start = StartProgress {
+                container: container.id.clone(),
+                has_been_healthy,
+                ..StartProgress::default()
+            };
+        }
+        match container.state {
+            ContainerState::Running(Health::Healthy) => {
+                self.start.has_been_healthy = true;
+                self.start.check_output = None;
+            }
+            ContainerState::Running(Health::Unhealthy)
+                if self.start_rules.holds_data && !self.start.has_been_healthy =>
+            {
+                self.start.check_output.get_or_insert_with(|| container.output.clone());
+            }
+            _ => {}
+        }
+    }
+
+    /// A container that misses its deadline counts as failed once, and keeps running.
+    fn wait_for_start(
+        &mut self,
+        container: &Container,
+        wait: &StartWait,
+        now: Duration,
+    ) -> (Action, TaskState, String) {
+        let (message, wake_at) = wait.at(now);
+        let left = wait.end().map(|end| end.saturating_sub(now));
+        match self.start.lateness {
+            Lateness::InTime if left == Some(Duration::ZERO) => {
+                self.start.lateness = Lateness::Late;
+                (Action::WaitUntil(now), TaskState::Starting, message)
+            }
+            Lateness::InTime => {
+                if self.start.announced.0 != message {
+                    let seconds = left.map_or(0, |left| left.as_secs().try_into().unwrap_or(u32::MAX));
+                    self.start.announced = (message.clone(), seconds);
+                }
+                (wake_at.map_or(Action::Wait, Action::WaitUntil), TaskState::Starting, message)
+            }
+            Lateness::Late => {
+                self.start.lateness = Lateness::Reported;
+                self.output = with_check_output(
+                    &container.output,
+                    self.start.check_output.as_deref().unwrap_or_default(),
+                );
+                // An attempt that names its container has ended.
+                self.record_attempt(Some(FailureReason::StartTimeout), wait.error.clone(), String::new());
+                (Action::Wait, TaskState::Starting, self.reason.clone())
+            }
+            Lateness::Reported => (Action::Wait, TaskState::Starting, self.reason.clone()),
+        }
     }
 
     fn stop_broken(

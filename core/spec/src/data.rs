@@ -121,6 +121,11 @@ impl TaskTemplate {
         declared.filter_map(data_mount).chain(reported.iter().map(DataMount::from)).collect()
     }
 
+    /// True if it mounts data that its program can change. The volumes that only its image declares are not known here.
+    pub fn has_writable_data(&self) -> bool {
+        self.container.mounts.iter().any(|mount| !mount.read_only && mount.data_kind().is_some())
+    }
+
     /// The data that a task on another node may not find, and for which the scheduler does not wait.
     pub fn data_left_behind(&self, reported: &[AnonymousVolume]) -> Vec<DataMount> {
         self.data(reported).into_iter().filter(|data| data.kind.may_stay_behind()).collect()

@@ -26,7 +26,7 @@ mod limits;
 pub mod losses;
 mod name_conflicts;
 mod network_labels;
-mod open_moves;
+mod open_transfers;
 mod pairs;
 mod pool;
 mod query;

@@ -433,9 +433,10 @@ pub enum Refusal {
     )]
     NewerRelease { stack: String, number: u32 },
     #[error(
-        "release {number} is moving a port, route or volume from service \"{holder}\" to \"{taker}\", and could not reverse that after this change; {help}"
+        "release {number} is transferring a port, route or volume from service \"{holder}\" to \"{taker}\", and could not reverse that after this change; {help}"
     )]
-    OpenMove { number: u32, holder: DnsName, taker: String, help: String },
+    #[serde(rename = "OpenMove")]
+    OpenTransfer { number: u32, holder: DnsName, taker: String, help: String },
     #[error("the release has changed since its step was decided")]
     StepOutdated,
     #[error(
@@ -576,7 +577,7 @@ impl Refusal {
             | Self::CheckOutdated
             | Self::PlanOutdated(_)
             | Self::NewerRelease { .. }
-            | Self::OpenMove { .. }
+            | Self::OpenTransfer { .. }
             | Self::StepOutdated
             | Self::InUse(_)
             | Self::LastManager(_)

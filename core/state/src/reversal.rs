@@ -1,4 +1,4 @@
-//! Derives the command that reverses a step of a handover. The leader checks it against the rights of the release's user.
+//! Derives the command that reverses a step of a transfer. The leader checks it against the rights of the release's user.
 
 use crate::spec_edits::with_ports_and_routes;
 use crate::{Command, CreateService, ReleasePart, Replaced, ServiceChange, Stage, State, UpdateService};

@@ -22,7 +22,7 @@ pub struct Stage {
     pub bytes: usize,
     /// For each service that the release has changed, the version that was stable before.
     pub stable: BTreeMap<String, EarlierVersion>,
-    /// By the position of each step of a handover that has been taken. A service that had never run has none.
+    /// By the position of each step of a transfer that has been taken. A service that had never run has none.
     #[serde(default)]
     pub replaced: BTreeMap<usize, Replaced>,
 }

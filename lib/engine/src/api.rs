@@ -173,9 +173,14 @@ pub struct HealthCheck {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct HealthConfig {
+    #[serde(deserialize_with = "null_as_default")]
+    pub test: Vec<String>,
     pub retries: i64,
-    /// In nanoseconds.
+    /// In nanoseconds, like the fields below.
     pub start_period: i64,
+    pub start_interval: i64,
+    pub interval: i64,
+    pub timeout: i64,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -186,6 +191,9 @@ pub struct ContainerConfig {
     /// Includes the settings from the image.
     #[serde(deserialize_with = "null_as_default")]
     pub healthcheck: HealthConfig,
+    /// Runs a health check of the kind `CMD-SHELL`. Empty: `/bin/sh -c`.
+    #[serde(deserialize_with = "null_as_default")]
+    pub shell: Vec<String>,
     /// Empty: SIGTERM.
     #[serde(deserialize_with = "null_as_default")]
     pub stop_signal: String,
@@ -215,6 +223,18 @@ pub struct HostConfig {
     /// The name or ID of the network that the container was created with.
     #[serde(deserialize_with = "null_as_default")]
     pub network_mode: String,
+    #[serde(deserialize_with = "null_as_default")]
+    pub log_config: LogConfig,
+}
+
+/// Includes the engine's defaults.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct LogConfig {
+    #[serde(rename = "Type")]
+    pub driver: String,
+    #[serde(rename = "Config", deserialize_with = "null_as_default")]
+    pub options: HashMap<String, String>,
 }
 
 #[derive(Debug, Default, Deserialize)]

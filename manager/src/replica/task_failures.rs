@@ -83,6 +83,7 @@ fn reason(failure: FailureReason) -> &'static str {
         FailureReason::NetworkLost => "network-lost",
         FailureReason::EngineStopped => "engine-stopped",
         FailureReason::NoHttpResponse => "no-http-response",
+        FailureReason::StartTimeout => "start-timeout",
     }
 }
 

@@ -1,11 +1,13 @@
 //! Finds the stacks whose latest release needs an operator's attention.
 
-use super::unhealthy_services::unhealthy_services;
+use super::unhealthy_services::{has_earlier_container, unhealthy_services};
 use crate::replica::release_status;
-use swarm_health::ReleaseFacts;
+use swarm_health::{BadRelease, ReleaseFacts};
 use swarm_model::{
-    Release, ReleaseRun, ReleaseStep, ReleasedService, RolloutCause, Service, StackHistory, StepKind,
+    Release, ReleaseRun, ReleaseStep, ReleasedService, RolloutCause, Service, StackHistory, StepKind, Task,
 };
+use swarm_planner::{count_running, is_task_lost};
+use swarm_services::has_writable_data;
 use swarm_state::State;
 
 pub fn unhealthy_releases(state: &State, now_ms: u64) -> Vec<ReleaseFacts> {
@@ -19,6 +21,48 @@ pub fn release_notes(state: &State, now_ms: u64) -> Vec<String> {
     }
     let services = unhealthy_services(state, now_ms);
     releases.iter().filter_map(|release| release.note(&services)).collect()
+}
+
+/// The sites that are down because their new version has not come up.
+pub fn bad_releases(state: &State, now_ms: u64) -> Vec<BadRelease> {
+    let sites = state.services().filter(|service| has_taken_site_down(state, service, now_ms));
+    sites
+        .map(|service| BadRelease {
+            service: service.spec.name.to_string(),
+            release: release_of_version(state, service),
+            has_data: has_writable_data(&service.spec),
+        })
+        .collect()
+}
+
+fn has_taken_site_down(state: &State, service: &Service, now_ms: u64) -> bool {
+    let is_update =
+        service.update.as_ref().is_some_and(|update| !update.phase.is_rollback()) && !service.is_restoring();
+    let has_been_tried = |task: &Task| {
+        task.version == service.version
+            && !task.is_held
+            && (task.status.has_had_container() || task.status.failures > 0)
+            && !is_task_lost(state, task, now_ms)
+    };
+    is_update
+        && !service.is_good
+        && service.spec.is_site()
+        && has_earlier_container(service)
+        && count_running(state, service, now_ms) == 0
+        && state.tasks_of(&service.id).any(has_been_tried)
+        && (service.had_stable_version || state.tasks_of(&service.id).any(|task| task.was_good))
+}
+
+fn release_of_version(state: &State, service: &Service) -> Option<(String, u32)> {
+    let history = state.history(service.stack.as_deref()?)?;
+    let latest = history.release(history.last_number)?;
+    let released = latest.services.get(&service.spec.name)?;
+    let can_roll_back = history
+        .releases
+        .iter()
+        .any(|earlier| earlier.number != latest.number && earlier.is_rollback_target());
+    (released.container == service.container() && can_roll_back)
+        .then(|| (history.stack.to_string(), latest.number))
 }
 
 fn latest_release(state: &State, history: &StackHistory, now_ms: u64) -> Option<ReleaseFacts> {

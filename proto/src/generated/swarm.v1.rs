@@ -4207,6 +4207,9 @@ pub struct Endpoint {
     /// on `ingress`; since feature level 11
     #[prost(message, optional, tag = "65")]
     pub route_target: ::core::option::Option<RouteTarget>,
+    /// it gets connections only if no other endpoint is as ready; since feature level 13
+    #[prost(bool, tag = "66")]
+    pub is_fallback: bool,
 }
 /// The labels of a service, container or sandbox that affect its traffic. Since feature level 11.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4402,6 +4405,15 @@ pub struct TaskStatus {
     /// that container has exited, and nothing was written to `anonymous_volumes`
     #[prost(bool, tag = "17")]
     pub has_only_image_files: bool,
+    /// this field and the next two since feature level 13
+    #[prost(message, optional, tag = "18")]
+    pub serves: ::core::option::Option<Serving>,
+    /// of the node, when a held task got its image
+    #[prost(message, optional, tag = "19")]
+    pub headroom: ::core::option::Option<Headroom>,
+    /// how long after this report the node gives up on a starting container; 0: no limit
+    #[prost(uint32, tag = "20")]
+    pub time_left_s: u32,
     /// the task waits for it; since feature level 11
     #[prost(oneof = "task_status::MissingData", tags = "13, 14")]
     pub missing_data: ::core::option::Option<task_status::MissingData>,
@@ -4417,6 +4429,23 @@ pub mod task_status {
         #[prost(string, tag = "14")]
         MissingPath(::prost::alloc::string::String),
     }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Serving {
+    /// of the routing mesh, on whose target the program listens
+    #[prost(message, repeated, tag = "1")]
+    pub ports: ::prost::alloc::vec::Vec<PublishedPort>,
+    /// by host and path: those whose probe gets a status below 500
+    #[prost(string, repeated, tag = "2")]
+    pub routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Headroom {
+    #[prost(uint64, tag = "1")]
+    pub free_bytes: u64,
+    /// the most that a running task of the same service uses on the node
+    #[prost(uint64, tag = "2")]
+    pub task_bytes: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AnonymousVolume {
@@ -4455,6 +4484,9 @@ pub struct AttemptEnd {
     /// refines UNHEALTHY, which older releases know: the target port of a route did not respond
     #[prost(bool, tag = "6")]
     pub lacked_http_response: bool,
+    /// refines UNHEALTHY too: the container was not ready in time, and keeps running
+    #[prost(bool, tag = "7")]
+    pub has_timed_out: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -6424,6 +6456,9 @@ pub struct ServiceProgress {
     pub is_due: bool,
     #[prost(string, tag = "8")]
     pub handback: ::prost::alloc::string::String,
+    /// how long the release still waits for a starting container; 0: it does not wait for one
+    #[prost(uint64, tag = "9")]
+    pub time_left_ms: u64,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -7239,6 +7274,9 @@ pub struct UpdateServiceRequest {
     /// needs feature level 11
     #[prost(message, optional, tag = "21")]
     pub release: ::core::option::Option<ReleasePart>,
+    /// for a service of a stack, as in a release; ignored below feature level 13
+    #[prost(bool, tag = "22")]
+    pub wants_safe_defaults: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateServiceResponse {
@@ -7431,6 +7469,9 @@ pub struct Service {
     /// by host and path: those that another service still serves
     #[prost(string, repeated, tag = "31")]
     pub queued_routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// its last rollout runs new tasks beside the old ones, and nothing need wait for their exit
+    #[prost(bool, tag = "32")]
+    pub is_side_by_side: bool,
     /// only if the request names the service; absent: none, a viewer asks, or an older release
     #[prost(message, optional, tag = "30")]
     pub rollback: ::core::option::Option<RollbackTarget>,
@@ -7643,6 +7684,9 @@ pub struct Task {
     /// it may run, and its container awaits promotion; unset: an older manager
     #[prost(bool, optional, tag = "39")]
     pub is_canary: ::core::option::Option<bool>,
+    /// the scheduler waits for a node without its daemon before it places, starts or stops the task
+    #[prost(bool, tag = "40")]
+    pub awaits_daemon: bool,
     /// only for a pending task without a node
     #[prost(message, optional, tag = "31")]
     pub unsuitable_nodes: ::core::option::Option<UnsuitableNodes>,
@@ -13854,6 +13898,12 @@ pub struct AssignedTask {
     /// a container is ready only after the targets of its routes have responded; since feature level 12
     #[prost(bool, tag = "23")]
     pub is_probed: bool,
+    /// swarmctl has deployed it; this field and the next since feature level 13
+    #[prost(bool, tag = "24")]
+    pub has_safe_defaults: bool,
+    /// what its predecessors have served
+    #[prost(message, optional, tag = "25")]
+    pub must_serve: ::core::option::Option<Serving>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MacvlanNetwork {

@@ -117,6 +117,7 @@ impl Source {
         project.write("compose.yaml", &self.stack_file(&postgres_service(world)?))
     }
 
+    /// Only the first service has settings for its updates.
     fn stack_file(&self, postgres: &str) -> String {
         let web = self.web();
         let database = self.database();
@@ -143,9 +144,9 @@ services:
     <<: *app
     ports: ['{PORT}:8000']
     healthcheck: {{test: [CMD, /app, check], interval: 2s}}
-    deploy: {{replicas: 2, update_config: {{{update}, order: start-first}}}}
+    deploy: {{replicas: 2}}
   {database}: {{{postgres}, environment: {{SETTING: {database_setting}}},
-    networks: {{default: {{aliases: [postgres]}}}}, deploy: {{update_config: {{{update}}}}}}}
+    networks: {{default: {{aliases: [postgres]}}}}}}
 secrets: {{key: {{file: ./key}}}}
 volumes: {{data: {{x-backup: '*/2 * * * *'}}}}
 "

@@ -2,11 +2,12 @@
 
 mod access;
 mod canaries;
-mod handovers;
+mod defaults;
 mod history;
 mod hooks;
 mod leader;
 mod repairs;
+mod transfers;
 mod views;
 
 use crate::services::form;

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::{EndpointId, IPV6_DISABLED_LEVEL, NodeAssignment, Readiness, SandboxId, TaskId};
-use swarm_services::{gated_readiness, probed_address};
+use swarm_services::{StartFindings, is_gated};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -30,8 +30,7 @@ pub(crate) struct SandboxReadiness {
     known: Mutex<BTreeMap<SandboxId, Readiness>>,
     /// An endpoint without an entry keeps the value that the managers have recorded.
     ipv6_disabled: Mutex<Vec<(EndpointId, bool)>>,
-    /// For each task with routes: whether its container has responded to HTTP.
-    http_gates: Mutex<BTreeMap<TaskId, bool>>,
+    starts: Mutex<BTreeMap<TaskId, StartFindings>>,
     changes: watch::Sender<()>,
     /// The changes that the managers have not recorded yet. The session reports them.
     pub(crate) outdated: watch::Sender<Outdated>,
@@ -44,8 +43,8 @@ impl SandboxReadiness {
         }
     }
 
-    pub(crate) fn set_http_gate(&self, task: TaskId, has_passed: bool) {
-        if self.http_gates.lock().insert(task, has_passed) != Some(has_passed) {
+    pub(crate) fn set_start(&self, task: TaskId, findings: StartFindings) {
+        if self.starts.lock().insert(task, findings) != Some(findings) {
             self.changes.send_replace(());
         }
     }
@@ -90,23 +89,22 @@ impl SandboxReadiness {
             let endpoints = assigned.tasks.values().flat_map(|task| &task.endpoints).filter_map(ready);
             endpoints.map(|endpoint| (endpoint.sandbox, endpoint.id)).collect()
         });
-        let wanted: Vec<(EndpointId, Readiness)> = store.read(|contents| {
+        let wanted: Vec<(EndpointId, Option<Readiness>)> = store.read(|contents| {
             let mut known = self.known.lock();
             known.retain(|sandbox, _| contents.sandboxes.contains(sandbox));
             // A task keeps its endpoints while it has no container, as after a crash or a restart of the engine.
             let without_container =
                 ready_tasks.into_iter().filter(|(sandbox, _)| !contents.sandboxes.contains(sandbox));
-            let mut wanted: Vec<(EndpointId, Readiness)> =
-                without_container.map(|(_, endpoint)| (endpoint, Readiness::Starting)).collect();
+            let mut wanted = Vec::from_iter(without_container.map(|(_, endpoint)| (endpoint, None)));
             for (id, readiness) in known.iter() {
                 let Some(sandbox) = contents.sandboxes.get(id) else { continue };
                 let endpoints = sandbox.links.iter().filter_map(|link| link.cluster_endpoint());
-                wanted.extend(endpoints.map(|endpoint| (endpoint, *readiness)));
+                wanted.extend(endpoints.map(|endpoint| (endpoint, Some(*readiness))));
             }
             wanted
         });
         assignments.read(|assigned| {
-            self.http_gates.lock().retain(|task, _| assigned.tasks.contains_key(task));
+            self.starts.lock().retain(|task, _| assigned.tasks.contains_key(task));
             wanted
                 .into_iter()
                 .filter_map(|(id, readiness)| Some((id, self.to_report(assigned, id, readiness)?)))
@@ -114,22 +112,23 @@ impl SandboxReadiness {
         })
     }
 
-    /// `None` if the endpoint's record needs no change.
+    /// `of_sandbox` is `None` for a task without a container. Returns `None` if the endpoint's record needs no change.
     fn to_report(
         &self,
         assigned: &NodeAssignment,
         id: EndpointId,
-        of_sandbox: Readiness,
+        of_sandbox: Option<Readiness>,
     ) -> Option<Readiness> {
         let endpoint = assigned.endpoints.get(&id)?;
-        let readiness = match assigned.tasks.get(&endpoint.sandbox.task()) {
+        let readiness = match (assigned.tasks.get(&endpoint.sandbox.task()), of_sandbox) {
             // The managers set the readiness of a task that has to stop.
-            Some(task) if !task.wanted => return None,
-            Some(task) if probed_address(assigned, task).is_some() => {
-                let has_passed = self.http_gates.lock().get(&task.id).copied();
-                gated_readiness(of_sandbox, task, has_passed)
+            (Some(task), _) if !task.wanted => return None,
+            (_, None) => Readiness::Starting,
+            (Some(task), Some(of_container)) => {
+                let findings = self.starts.lock().get(&task.id).copied();
+                StartFindings::readiness(findings, of_container, task, is_gated(assigned, task))
             }
-            Some(_) | None => of_sandbox,
+            (None, Some(of_sandbox)) => of_sandbox,
         };
         (readiness != endpoint.readiness).then_some(readiness)
     }

@@ -5,7 +5,9 @@ use std::time::Duration;
 use swarm_engine::api::ContainerDetails;
 use swarm_engine::failure::start_failure_cause;
 use swarm_model::PublishedPort;
-use swarm_services::{ContainerState, ExitCause, GateCheck, Health, HealthFacts, is_manual_start_error};
+use swarm_services::{
+    CheckCommand, ContainerState, ExitCause, GateCheck, Health, HealthFacts, is_manual_start_error,
+};
 
 /// An engine may list each port twice, for IPv4 and IPv6.
 pub(super) fn ports(found: &ContainerDetails) -> Vec<PublishedPort> {
@@ -40,17 +42,31 @@ pub(super) fn state(found: &ContainerDetails) -> ContainerState {
     }
 }
 
+/// As the engine sees it.
 pub(crate) fn container_health(found: &ContainerDetails) -> Health {
+    health_facts(found).health()
+}
+
+pub(super) fn health_facts(found: &ContainerDetails) -> HealthFacts<'_> {
     let (state, config) = (&found.state.health, &found.config.healthcheck);
-    let facts = HealthFacts {
+    HealthFacts {
         status: &state.status,
         is_paused: found.state.paused,
         failing_streak: state.failing_streak,
         has_passed: state.log.iter().any(|check| check.exit_code == 0),
         retries: u32::try_from(config.retries).unwrap_or_default(),
         start_period: start_period(found),
-    };
-    facts.health()
+    }
+}
+
+pub(super) fn check_command(found: &ContainerDetails) -> CheckCommand {
+    let config = &found.config.healthcheck;
+    CheckCommand {
+        command: CheckCommand::command_of(&config.test, &found.config.shell),
+        interval: from_nanos(config.interval),
+        start_interval: from_nanos(config.start_interval),
+        timeout: from_nanos(config.timeout),
+    }
 }
 
 pub(super) fn gate_check(found: &ContainerDetails) -> GateCheck {
@@ -58,8 +74,12 @@ pub(super) fn gate_check(found: &ContainerDetails) -> GateCheck {
     GateCheck { has_command, start_period: start_period(found) }
 }
 
-fn start_period(found: &ContainerDetails) -> Duration {
-    Duration::from_nanos(u64::try_from(found.config.healthcheck.start_period).unwrap_or_default())
+pub(super) fn start_period(found: &ContainerDetails) -> Duration {
+    from_nanos(found.config.healthcheck.start_period)
+}
+
+fn from_nanos(nanos: i64) -> Duration {
+    Duration::from_nanos(u64::try_from(nanos).unwrap_or_default())
 }
 
 #[cfg(test)]

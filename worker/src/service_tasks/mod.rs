@@ -7,12 +7,14 @@
 mod consent;
 mod containers;
 mod data;
+mod first_check;
 mod host_paths;
 mod host_ports;
-mod http_probe;
 mod inspection;
 mod log;
+mod log_defaults;
 mod networks;
+mod prober;
 mod project_files;
 mod registry;
 mod runner;

@@ -84,7 +84,13 @@ impl Connections {
         let held = in_engine
             .get(id)
             .ok_or_else(|| format!("the engine has not created network {name} from {config_from} yet"))?;
-        self.networks.push(ContainerNetwork { id: *id, network: held.id.clone(), ipv4: None, ipv6: None });
+        self.networks.push(ContainerNetwork {
+            id: *id,
+            network: held.id.clone(),
+            ipv4: None,
+            ipv6: None,
+            own_names: Vec::new(),
+        });
         Ok(())
     }
 
@@ -116,7 +122,18 @@ impl Connections {
         }
         let ipv4 = requested.and_then(|ip| if let IpAddr::V4(ip) = ip { Some(ip) } else { None });
         let ipv6 = endpoint.ips().find_map(|ip| if let IpAddr::V6(ip) = ip { Some(ip) } else { None });
-        self.networks.push(ContainerNetwork { id: network.id, network: held.id.clone(), ipv4, ipv6 });
+        let own_names = endpoint
+            .virtuals
+            .iter()
+            .filter_map(|vip| Some((vip.alias.to_string(), endpoint.ipv4()?)))
+            .collect();
+        self.networks.push(ContainerNetwork {
+            id: network.id,
+            network: held.id.clone(),
+            ipv4,
+            ipv6,
+            own_names,
+        });
         Ok(())
     }
 }

@@ -2,24 +2,27 @@
 
 use super::containers::{inspect_current, task_of_process};
 use super::data::DataWatch;
-use super::http_probe::Prober;
-use super::inspection::{ports, state};
+use super::first_check::Checker;
+use super::inspection::{ports, start_period, state};
 use super::networks;
+use super::prober::Prober;
 use super::start::{StartError, prepare, start};
+use super::usage::measure_headroom;
 use crate::context::WorkerContext;
 use crate::served::WatchedProcess;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use swarm_engine::api::ContainerDetails;
 use swarm_engine::client::DockerClient;
 use swarm_engine::outline::ContainerOutline;
 use swarm_engine::transport::DockerError;
 use swarm_health::PausedTask;
-use swarm_model::{AssignedTask, FailureReason, TaskId, TaskState, TaskStatus};
+use swarm_model::{AssignedTask, FailureReason, Headroom, TaskId, TaskState, TaskStatus};
 use swarm_netns::Process;
 use swarm_services::{
-    Action, Container, ContainerState, ENGINE_RUN_LABEL, EngineErrors, ExitCause, RestartPolicy, StopDelay,
-    TaskTemplate, last_lines, refuse_task,
+    Action, Container, ContainerState, ENGINE_RUN_LABEL, EngineErrors, ExitCause, Health, RestartPolicy,
+    StartFindings, StartRules, StopDelay, TaskTemplate, last_lines, refuse_task,
 };
 use tokio::sync::{Notify, watch};
 
@@ -44,13 +47,14 @@ pub(super) struct Runner {
     pub(super) engine_errors: EngineErrors,
     pub(super) data: DataWatch,
     pub(super) prober: Prober,
+    pub(super) checker: Checker,
     /// The process that the standby was last told to watch.
     pub(super) watched_pid: Option<i32>,
 }
 
 /// What a successful step has achieved.
 enum Achieved {
-    Prepared,
+    Prepared(Option<Headroom>),
     Started,
 }
 
@@ -63,7 +67,11 @@ impl Runner {
                 Ok(pause) => {
                     // The next step reports the status without the error.
                     let errors = std::mem::take(&mut self.engine_errors);
-                    if errors.are_shown() { Duration::ZERO } else { pause.min(self.data.pause()) }
+                    if errors.are_shown() {
+                        Duration::ZERO
+                    } else {
+                        pause.min(self.data.pause()).min(self.checker.pause())
+                    }
                 }
                 Err(e) => {
                     self.note_engine_error(&task, &e);
@@ -109,6 +117,7 @@ impl Runner {
             (Action::Stop, Some(container)) => {
                 // A late response must not count for a container that has failed.
                 self.prober = Prober::default();
+                self.checker = Checker::default();
                 docker.stop_container(&container.id).await?;
                 Ok(Duration::ZERO)
             }
@@ -139,7 +148,8 @@ impl Runner {
         let pulling = |minutes| progress("pulling the image", minutes);
         with_progress(host, task.id, pulling, prepare(host, docker, task)).await?;
         if action == Action::Prepare {
-            return Ok(Achieved::Prepared);
+            let headroom = if task.has_safe_defaults { measure_headroom(host, task).await } else { None };
+            return Ok(Achieved::Prepared(headroom));
         }
         host.task_board.set_status(task.id, status.clone());
         // A start that keeps timing out must not look like progress, or its rollout would wait forever.
@@ -160,7 +170,9 @@ impl Runner {
         let now = board.now();
         match result {
             Ok(Achieved::Started) => board.with(task.id, |known| known.history.note_start(now)),
-            Ok(Achieved::Prepared) => board.with(task.id, |known| known.history.note_prepared()),
+            Ok(Achieved::Prepared(headroom)) => {
+                board.with(task.id, |known| known.history.note_prepared(headroom))
+            }
             Err(StartError::Engine(e)) => return Err(e),
             Err(StartError::NotYet(reason)) => {
                 tracing::debug!("a task of service \"{}\" is waiting: {reason}", task.service_name);
@@ -187,10 +199,11 @@ impl Runner {
         Ok(())
     }
 
-    /// Returns the task's last container. If it has newly failed, the result includes the last lines of its output.
+    /// Returns the task's last container. If it has newly exited or failed, the result includes the last lines of its output.
     async fn current_container(&mut self, task: &AssignedTask) -> Result<Option<Container>, DockerError> {
         let last = inspect_current(&self.docker, &self.host.task_board.containers, task.id).await?;
         self.watch_process(task.id, last.as_ref().map_or(0, |details| details.state.pid)).await;
+        let health = self.observe_start(task, last.as_ref().filter(|details| details.state.running));
         let board = &self.host.task_board;
         let outline = last.as_ref().and_then(ContainerOutline::of_inspected);
         let paused =
@@ -200,26 +213,29 @@ impl Runner {
             container: details.name.trim_start_matches('/').to_owned(),
         });
         board.with(task.id, |known| (known.inspected, known.paused) = (outline, paused));
-        self.prober.observe(&self.host, task, last.as_ref());
         let Some(details) = last else {
             self.data = DataWatch::default();
             return Ok(None);
         };
         let data = self.data.observe(&self.host, &self.docker, task, &details).await;
+        let holds_data = !data.anonymous_volumes.is_empty()
+            || TaskTemplate::parse(&task.template).is_ok_and(|template| template.has_writable_data());
+        let start_rules = StartRules { holds_data, start_period: start_period(&details) };
+        board.with(task.id, |known| known.history.start_rules = start_rules);
         board.with(task.id, |known| known.history.note_anonymous_volumes(data));
         let last_check = details.state.health.log.last();
         // The output of a health check is plain text without stream headers, like that of a terminal.
         let is_plain_text = true;
         let mut found = Container {
             id: details.id.clone(),
-            state: state(&details),
+            state: health.map_or_else(|| state(&details), ContainerState::Running),
             output: last_check
                 .map(|check| last_lines(check.output.as_bytes(), is_plain_text))
                 .unwrap_or_default(),
             ports: ports(&details),
             lost_network: networks::lost(&self.host, task, &details),
         };
-        let is_new_end = board.with(task.id, |known| known.history.is_new_end(&found));
+        let needs_log = board.with(task.id, |known| known.history.needs_log(&found));
         // A container may exit with 0 only because its engine was stopped, which does not mean that the task is complete.
         let started_by = details.config.labels.get(ENGINE_RUN_LABEL);
         if let ContainerState::Ended { exit_code, cause } = &mut found.state
@@ -228,13 +244,29 @@ impl Runner {
         {
             *cause = ExitCause::EngineStopped;
         }
-        if is_new_end && !matches!(found.state, ContainerState::Ended { exit_code: 0, .. }) {
+        let is_expected = matches!(found.state, ContainerState::Ended { exit_code: 0, .. })
+            && (task.is_job || !task.wanted);
+        if needs_log && !is_expected {
             // If the output cannot be read, the failure is reported without it.
             let reading = read_output_tail(&self.docker, &found.id, details.config.tty);
             let output = tokio::time::timeout(OUTPUT_DEADLINE, reading).await;
             found.output = output.ok().and_then(Result::ok).unwrap_or_default();
         }
         Ok(Some(found))
+    }
+
+    /// Checks and probes a container that is not ready yet. Returns its health.
+    fn observe_start(&mut self, task: &AssignedTask, running: Option<&ContainerDetails>) -> Option<Health> {
+        let health = self.checker.observe(&self.host, &self.docker, task, running);
+        let has_passed_probes = self.prober.observe(&self.host, task, running);
+        let is_last_resort = self
+            .host
+            .task_board
+            .with(task.id, |known| known.history.is_late() && known.history.probe_gate.is_responding());
+        let findings =
+            StartFindings { is_healthy: health == Some(Health::Healthy), has_passed_probes, is_last_resort };
+        self.host.readiness.set_start(task.id, findings);
+        health
     }
 
     async fn watch_process(&mut self, task: TaskId, pid: i32) {

@@ -1,6 +1,7 @@
 //! Prepares, creates and starts the container of a task.
 
 use super::containers::create;
+use super::log_defaults::log_defaults;
 use super::networks::Connections;
 use super::{data, host_ports, networks, project_files, secrets_and_configs};
 use crate::WorkerError;
@@ -23,8 +24,8 @@ use swarm_model::{
     Platform, STACK_LABEL, TaskId, is_one_off, is_step_job, volume_name,
 };
 use swarm_services::{
-    ContainerRequest, Host, OtherRegistry, StackVolume, TaskTemplate, check_task_login, container_request,
-    engine_image_name, is_replaced,
+    ContainerRequest, Host, LogDefaults, OtherRegistry, StackVolume, TaskTemplate, check_task_login,
+    container_request, engine_image_name, is_replaced,
 };
 
 /// After this time a starting container returns its permit, so that the next one can start.
@@ -254,11 +255,12 @@ pub(super) async fn start(
         networks = networks::find(host, docker, task).await?;
     }
     let Connections { networks, substitutions } = networks.map_err(StartError::NotYet)?;
-    let node = this_host(host, docker);
+    fetch_images(host, docker, task).await?;
+    let node =
+        Host { log_defaults: needed_log_defaults(host, docker, task).await?, ..this_host(host, docker) };
     let mut files = secrets_and_configs::provide(host, docker, task, &node).await?;
     files.extend(project_files::provide(host, docker, task).await?);
     let mut request = container_request(task, &node, &networks, &files).map_err(StartError::refused)?;
-    fetch_images(host, docker, task).await?;
     data::provide_volumes(host, docker, task, &mut request).await?;
     let client = if is_one_off(&task.service_labels) {
         let client = host.task_board.clients.wait_for(task.id).await;
@@ -273,6 +275,18 @@ pub(super) async fn start(
         start_container(host, docker, task, (&request, &substitutions), client),
     )
     .await
+}
+
+async fn needed_log_defaults(
+    host: &WorkerContext,
+    docker: &DockerClient,
+    task: &AssignedTask,
+) -> Result<Option<LogDefaults>, StartError> {
+    if !task.has_safe_defaults {
+        return Ok(None);
+    }
+    let template = TaskTemplate::parse(&task.template).map_err(StartError::refused)?;
+    Ok(log_defaults(host, docker, &engine_image_name(&template.container.image)).await?)
 }
 
 async fn start_container(
@@ -343,6 +357,7 @@ pub(super) fn this_host(host: &WorkerContext, docker: &DockerClient) -> Host {
         read_socket: host.config.run_dir.join(READ_SOCKET).display().to_string(),
         engine_run: host.task_board.engine_run(docker),
         api_version: docker.version(),
+        log_defaults: None,
     }
 }
 

@@ -2,7 +2,8 @@
 
 use super::containers::{find_surplus, recover};
 use super::data::{DataWatch, Removal, adopt_volumes, keep_tidying_volumes};
-use super::http_probe::Prober;
+use super::first_check::Checker;
+use super::prober::Prober;
 use super::runner::Runner;
 use crate::context::WorkerContext;
 use std::collections::{BTreeMap, BTreeSet};
@@ -127,6 +128,7 @@ fn start_runner(host: &Arc<WorkerContext>, docker: &DockerClient, task: Assigned
         engine_errors: EngineErrors::default(),
         data: DataWatch::default(),
         prober: Prober::default(),
+        checker: Checker::default(),
         watched_pid: None,
     };
     RunnerHandle { task, _abort: AbortOnDropHandle::new(tokio::spawn(runner.run())) }

@@ -5,7 +5,7 @@ use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use swarm_engine::client::stats::ContainerStats;
-use swarm_model::{AssignedTask, DnsName, TaskId, stack_name};
+use swarm_model::{AssignedTask, DnsName, Headroom, TaskId, stack_name};
 use swarm_proto::v1;
 use swarm_services::TaskTemplate;
 use tokio::sync::Semaphore;
@@ -69,6 +69,37 @@ pub(crate) async fn task_figures(host: &WorkerContext) -> Vec<TaskFigures> {
     figures.into_iter().flatten().collect()
 }
 
+/// `None` if the host does not say how much memory it has.
+pub(super) async fn measure_headroom(host: &WorkerContext, held: &AssignedTask) -> Option<Headroom> {
+    let deadline = Instant::now() + METRICS_DEADLINE;
+    let containers = containers(host, |task| {
+        !task.status.state.is_final() && (task.service == held.service || !task.wanted)
+    });
+    let figures = join_all(containers.iter().map(|measured| measured.figures(host, deadline))).await;
+    let mut headroom = Headroom {
+        free_bytes: free_bytes(&tokio::fs::read_to_string("/proc/meminfo").await.ok()?)?,
+        task_bytes: 0,
+    };
+    for (Measured { task, .. }, figures) in containers.iter().zip(figures) {
+        let bytes = figures.and_then(|figures| figures.memory_bytes).unwrap_or_default();
+        if task.wanted {
+            headroom.task_bytes = headroom.task_bytes.max(bytes);
+        } else {
+            headroom.free_bytes = headroom.free_bytes.saturating_add(bytes);
+        }
+    }
+    Some(headroom)
+}
+
+fn free_bytes(meminfo: &str) -> Option<u64> {
+    let kib = |key| {
+        meminfo
+            .lines()
+            .find_map(|line| line.strip_prefix(key)?.split_whitespace().next()?.parse::<u64>().ok())
+    };
+    Some(kib("MemAvailable:")?.saturating_add(kib("SwapFree:").unwrap_or_default()).saturating_mul(1024))
+}
+
 fn containers(host: &WorkerContext, is_wanted: impl Fn(&AssignedTask) -> bool) -> Vec<Measured> {
     let tasks: Vec<AssignedTask> = host
         .cluster
@@ -124,4 +155,11 @@ impl Measured {
         };
         timeout_at(deadline, reading).await.map_err(|_| "the Docker engine did not respond in time")?
     }
+}
+
+#[cfg(test)]
+#[test]
+fn free_memory_includes_swap() {
+    assert_eq!(free_bytes("MemFree: 1 kB\nMemAvailable:   2 kB\nSwapFree: 3 kB\n"), Some(5 * 1024));
+    assert_eq!(free_bytes("MemFree: 1 kB\n"), None);
 }

@@ -115,5 +115,6 @@ fn endpoint(sandbox: &Sandbox, link: &Link, node: NodeId) -> Option<Endpoint> {
         labels: None,
         is_ipv6_disabled: false,
         route_target: None,
+        is_fallback: false,
     })
 }

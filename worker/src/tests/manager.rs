@@ -186,6 +186,7 @@ impl MockManager {
             labels: None,
             is_ipv6_disabled: false,
             route_target: None,
+            is_fallback: false,
         };
         self.change(vec![Change::PutPeer(peer), Change::PutEndpoint(endpoint)]);
     }
@@ -283,6 +284,7 @@ impl MockManager {
             labels: None,
             is_ipv6_disabled: false,
             route_target: None,
+            is_fallback: false,
         })
     }
 

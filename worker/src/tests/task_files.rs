@@ -31,6 +31,8 @@ fn task(number: u8, wanted: bool) -> AssignedTask {
         expected_volumes: Vec::new(),
         is_probed: false,
         macvlans: Vec::new(),
+        has_safe_defaults: false,
+        must_serve: Default::default(),
     }
 }
 

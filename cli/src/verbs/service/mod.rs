@@ -2,6 +2,7 @@
 
 mod create;
 pub mod data;
+pub mod facts;
 mod flags;
 pub mod images;
 mod inspect;

@@ -67,6 +67,7 @@ pub fn request(service: &v1::Service) -> Result<v1::UpdateServiceRequest, CliErr
         reference: service.id.clone(),
         request_id: request_id()?,
         knows_host_ip: true,
+        wants_safe_defaults: true,
         ..Default::default()
     })
 }

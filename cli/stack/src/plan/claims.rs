@@ -35,7 +35,7 @@ fn routes(spec: &ServiceSpec) -> impl Iterator<Item = Claim> {
     route_labels::of_labels(&spec.labels).map(|route| Claim::Route(route.name()))
 }
 
-/// The claims that a holder must give up before another service can get them. For routes, see `route_moves`.
+/// The claims that a holder must give up before another service can get them. For routes, see `route_transfers`.
 pub fn exclusive(spec: &ServiceSpec, deployed: &Deployed) -> BTreeSet<Claim> {
     let mut claims = ports_and_routes(spec);
     claims.retain(|claim| !matches!(claim, Claim::Route(_)) || deployed.feature_level < RELEASE_RUNS_LEVEL);

@@ -1,7 +1,6 @@
 //! Finds the services that run the code for which a hook migrates. They form a group with the hook's service.
 
 use super::graph::{Graph, StepId};
-use super::outline::has_data;
 use super::rollout::Rollout;
 use crate::gate_labels::step_images;
 use crate::{ImageSource, Problem, Stack};
@@ -44,7 +43,7 @@ fn gets_new_code(owner: &Rollout<'_>, other: &Rollout<'_>) -> bool {
 fn shares_code(owner: &Rollout<'_>, other: &Rollout<'_>, stack: &Stack) -> bool {
     let image = &other.spec.task.container.image;
     // A step often takes its client program from the image of the database that it migrates.
-    let may_be_database = has_data(&other.spec) && !ImageRef::is_meant_by(image);
+    let may_be_database = other.spec.task.has_writable_data() && !ImageRef::is_meant_by(image);
     is_same_image(&owner.spec.task.container.image, image)
         || is_same_build(&owner.service.source, &other.service.source, stack)
         || (!may_be_database && step_images(&owner.spec.labels).iter().any(|step| is_same_image(step, image)))

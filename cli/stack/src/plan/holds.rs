@@ -1,12 +1,12 @@
-//! Holds back new code until its group has migrated and is promoted, and a handover until the taker can start.
+//! Holds back new code until its group has migrated and is promoted, and a transfer until the taker can start.
 //!
 //! Waits are added in order of importance, after those for `depends_on` and takeovers. One that would close a cycle is left out.
 
 use super::graph::{Graph, StepId};
 use super::groups::{self, Hook};
 use super::rollout::Rollout;
-use super::route_moves::RouteMove;
-use super::{Deployed, Step, handovers, prepare};
+use super::route_transfers::RouteTransfer;
+use super::{Deployed, Step, prepare, transfers};
 use crate::{Problem, Stack};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{RELEASE_RUNS_LEVEL, Until};
@@ -23,12 +23,12 @@ pub fn add(
     steps: Vec<Step>,
     stack: &Stack,
     deployed: &Deployed,
-    moves: &[RouteMove<'_>],
+    route_transfers: &[RouteTransfer<'_>],
 ) -> Result<(Vec<Step>, Vec<Problem>), Vec<Problem>> {
     let mut graph = Graph::new(steps);
     let rollouts =
         Vec::from_iter(stack.services.iter().filter_map(|service| Rollout::of(service, &graph, deployed)));
-    handovers::note(&mut graph, &rollouts, deployed, moves);
+    transfers::note(&mut graph, &rollouts, deployed, route_transfers);
     let is_rollback = stack.restores.is_some();
     let due = if is_rollback { Vec::new() } else { groups::hooks(&rollouts, stack, &graph) };
     let (hooks, idle): (Vec<_>, Vec<_>) = due.into_iter().partition(|hook| hook.owner.has_replicas());
@@ -37,20 +37,20 @@ pub fn add(
     // Below that level, nobody would take a step after the promotion.
     let promoted = groups.iter().filter(|_| deployed.feature_level >= RELEASE_RUNS_LEVEL);
     let promotions = promoted.flat_map(|group| until_promoted(group, &rollouts, &graph));
-    let handovers = moves.iter().filter_map(|moved| until_taken(moved, &graph));
+    let transfers = route_transfers.iter().filter_map(|transfer| until_taken(transfer, &graph));
     let holders = rollouts.iter().filter(|_| deployed.feature_level >= RELEASE_RUNS_LEVEL);
     let ports = holders.filter_map(|holder| until_ports_are_free(holder, &rollouts, &graph));
     let holds =
-        Vec::from_iter(hooks.iter().map(until_migrated).chain(handovers).chain(ports).chain(promotions));
+        Vec::from_iter(hooks.iter().map(until_migrated).chain(transfers).chain(ports).chain(promotions));
 
     let delayed = delayed(&holds, &graph);
     for rollout in &rollouts {
-        let is_successor =
-            graph.removals_for(rollout.id).next().is_some() || prepare::shortens_gap(&graph, rollout, moves);
+        let is_successor = graph.removals_for(rollout.id).next().is_some()
+            || prepare::shortens_gap(&graph, rollout, route_transfers);
         // A preparation runs the hook, which a rollback must not do.
         let skips_hook = is_rollback && rollout.has_hook();
         if (is_successor && !skips_hook) || (delayed.contains(&rollout.id) && rollout.is_hook_due()) {
-            prepare::split(&mut graph, rollout, deployed, moves);
+            prepare::split(&mut graph, rollout, deployed, route_transfers);
         }
     }
     for hold in &holds {
@@ -60,9 +60,9 @@ pub fn add(
     for (number, group) in (1..).zip(&groups) {
         group.iter().for_each(|member| graph.set_group(*member, number));
     }
-    let gaps = moves.iter().filter(|moved| has_gap(moved, &graph));
-    gaps.clone().try_for_each(|moved| moved.check_gap(stack))?;
-    let gaps = gaps.map(RouteMove::warn_of_gap);
+    let gaps = route_transfers.iter().filter(|transfer| has_gap(transfer, &graph));
+    gaps.clone().try_for_each(|transfer| transfer.check_gap(stack))?;
+    let gaps = gaps.map(RouteTransfer::warn_of_gap);
     let warnings =
         hooks.iter().chain(&idle).flat_map(|hook| early_starts(hook, &graph)).chain(gaps).collect();
     Ok((graph.into_steps(), warnings))
@@ -83,9 +83,9 @@ fn until_migrated(hook: &Hook<'_>) -> Hold {
 }
 
 /// `None` if the holder is pruned, which happens last anyway.
-fn until_taken(moved: &RouteMove<'_>, graph: &Graph) -> Option<Hold> {
-    let (holder, _) = graph.last_step(moved.holder)?;
-    let (taker, _) = graph.last_step(&moved.taker.name)?;
+fn until_taken(transfer: &RouteTransfer<'_>, graph: &Graph) -> Option<Hold> {
+    let (holder, _) = graph.last_step(transfer.holder)?;
+    let (taker, _) = graph.last_step(&transfer.taker.name)?;
     Some(Hold { held: vec![holder], target: taker, until: Until::Finished })
 }
 
@@ -99,8 +99,8 @@ fn until_ports_are_free(holder: &Rollout<'_>, rollouts: &[Rollout<'_>], graph: &
     Some(Hold { held: takers.collect(), target: holder.id, until: Until::Promoted })
 }
 
-fn has_gap(moved: &RouteMove<'_>, graph: &Graph) -> bool {
-    until_taken(moved, graph)
+fn has_gap(transfer: &RouteTransfer<'_>, graph: &Graph) -> bool {
+    until_taken(transfer, graph)
         .is_some_and(|hold| hold.held.iter().any(|holder| !graph.needed_by(*holder).contains(&hold.target)))
 }
 

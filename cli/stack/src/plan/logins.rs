@@ -17,7 +17,7 @@ pub fn opened_route(name: &str, stack: &Stack, deployed: &Deployed) -> Option<St
     let next = Vec::from_iter(stack.services.iter().flat_map(|service| of_labels(&service.spec.labels)));
     for known in deployed.services.values().filter(|known| known.stack() == Some(name)) {
         let is_listed = stack.services.iter().any(|service| service.name == known.spec.name);
-        for route in super::route_moves::served_routes(known).filter(|route| route.basic_auth.is_some()) {
+        for route in super::route_transfers::served_routes(known).filter(|route| route.basic_auth.is_some()) {
             // An unlisted service keeps its route or is removed with its pages, unless the route moves.
             if route
                 .served_by(&next)

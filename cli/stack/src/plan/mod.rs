@@ -14,7 +14,6 @@ mod describe;
 mod gates;
 mod graph;
 mod groups;
-mod handovers;
 mod holds;
 mod logins;
 mod order;
@@ -24,8 +23,9 @@ mod prepare;
 mod prerequisites;
 mod public_ports;
 mod rollout;
-mod route_moves;
+mod route_transfers;
 mod services;
+mod transfers;
 mod unused;
 mod warnings;
 
@@ -153,6 +153,7 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
     if !conflicts.is_empty() {
         return Err(conflicts);
     }
+    transfers::check_swaps(stack, deployed, &data.new_writers)?;
     let new_networks = stack.networks.iter().filter(|network| !deployed.networks.contains_key(&network.name));
     let networks = new_networks.filter_map(|network| {
         Some(Step::new(&network.name, Some(network.at), Action::CreateNetwork(network.spec.clone()?.into())))
@@ -162,12 +163,13 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
     let unlisted = orphans::find(name, stack, deployed);
     let orphans = if prune { Vec::new() } else { unlisted.keys().copied().cloned().collect() };
     let removed = if prune { unlisted } else { BTreeMap::new() };
-    let moves = route_moves::find(name, stack, deployed);
-    let route_takers = route_moves::takers(&moves, stack, deployed, &removed.keys().copied().collect())?;
+    let of_routes = route_transfers::find(name, stack, deployed);
+    let route_takers =
+        route_transfers::takers(&of_routes, stack, deployed, &removed.keys().copied().collect())?;
     let mut pruned = Pruned::new(removed, &data.new_writers);
     let turns = order::turns(prerequisites::sort(stack, &data.new_writers)?, deployed);
     let services = services::steps(turns, stack, deployed, &mut pruned, &data.new_writers)?;
-    let (services, order_warnings) = holds::add(services, stack, deployed, &moves)?;
+    let (services, order_warnings) = holds::add(services, stack, deployed, &of_routes)?;
     steps.extend(services);
     let cleanup = pruned.into_steps();
     let unused = if prune { unused::find(name, stack, deployed, &steps) } else { Vec::new() };
@@ -191,7 +193,7 @@ pub fn plan(name: &str, stack: &Stack, deployed: &Deployed, prune: bool) -> Resu
             warnings::find(name, stack, deployed),
             data::warnings(&data, stack, deployed),
             order_warnings,
-            moves.iter().filter_map(route_moves::RouteMove::warn_of_lost_login).collect(),
+            of_routes.iter().filter_map(route_transfers::RouteTransfer::warn_of_lost_login).collect(),
         ]
         .concat(),
         new_writers: data.new_writers,

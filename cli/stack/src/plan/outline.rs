@@ -71,13 +71,9 @@ pub fn group_rollback(spec: &ServiceSpec) -> GroupRollback {
         GroupRollback::Never
     } else if spec.update.failure_action == Some(FailureAction::Rollback) {
         GroupRollback::Asks
-    } else if has_data(spec) {
+    } else if spec.task.has_writable_data() {
         GroupRollback::Never
     } else {
         GroupRollback::Follows
     }
-}
-
-pub fn has_data(spec: &ServiceSpec) -> bool {
-    spec.task.container.mounts.iter().any(|mount| !mount.read_only && mount.data_kind().is_some())
 }

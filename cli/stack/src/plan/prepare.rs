@@ -5,7 +5,7 @@
 use super::claims::{Claim, ports_and_routes};
 use super::graph::Graph;
 use super::rollout::Rollout;
-use super::route_moves::RouteMove;
+use super::route_transfers::RouteTransfer;
 use super::services::without;
 use super::{Action, Change, Deployed, Part, Step};
 use crate::route_labels;
@@ -14,7 +14,12 @@ use swarm_model::{RELEASE_RUNS_LEVEL, Until};
 use swarm_spec::{DataKind, ServiceSpec};
 
 /// Does nothing if the start of the service cannot be held.
-pub fn split(graph: &mut Graph, rollout: &Rollout<'_>, deployed: &Deployed, moves: &[RouteMove<'_>]) {
+pub fn split(
+    graph: &mut Graph,
+    rollout: &Rollout<'_>,
+    deployed: &Deployed,
+    route_transfers: &[RouteTransfer<'_>],
+) {
     if deployed.feature_level < RELEASE_RUNS_LEVEL || rollout.spec.mode.is_job() || !rollout.has_replicas() {
         return;
     }
@@ -25,7 +30,7 @@ pub fn split(graph: &mut Graph, rollout: &Rollout<'_>, deployed: &Deployed, move
     let keeps_ports = !graph.has_release(name);
     if let Some(prepared) = prepared_spec(rollout, &predecessors, keeps_ports)
         && let Some((id, step)) = graph.last_step(name)
-        && let Some((prepare, start)) = halves(step, with_given_routes(prepared, moves))
+        && let Some((prepare, start)) = halves(step, with_given_routes(prepared, route_transfers))
     {
         let needed = needed_to_prepare(step, rollout);
         graph.split(id, prepare, start, &needed);
@@ -40,22 +45,22 @@ fn needed_to_prepare(step: &Step, rollout: &Rollout<'_>) -> BTreeSet<String> {
 }
 
 /// True if the service can be prepared before one that remains gives up a port or route for it.
-pub fn shortens_gap(graph: &Graph, rollout: &Rollout<'_>, moves: &[RouteMove<'_>]) -> bool {
+pub fn shortens_gap(graph: &Graph, rollout: &Rollout<'_>, route_transfers: &[RouteTransfer<'_>]) -> bool {
     let name = &rollout.service.name;
     let taker = graph.last_step(name).filter(|(_, step)| !step.takes_from.is_empty());
     let Some((id, step)) = taker.filter(|_| !graph.has_release(name)) else { return false };
     let needed = needed_to_prepare(step, rollout);
     let making_way = graph.making_way_for(id);
-    let may_swap_routes = moves.iter().any(|moved| moved.holder == name);
+    let may_swap_routes = route_transfers.iter().any(|transfer| transfer.holder == name);
     graph
         .holders_for(id)
         .any(|(id, holder)| !needed.contains(&holder.name) && (may_swap_routes || making_way.contains(&id)))
 }
 
 /// The old tasks serve these until the service starts.
-fn with_given_routes(mut spec: ServiceSpec, moves: &[RouteMove<'_>]) -> ServiceSpec {
-    for moved in moves.iter().filter(|moved| *moved.holder == spec.name) {
-        route_labels::add_to(&mut spec.labels, &moved.route);
+fn with_given_routes(mut spec: ServiceSpec, route_transfers: &[RouteTransfer<'_>]) -> ServiceSpec {
+    for transfer in route_transfers.iter().filter(|transfer| *transfer.holder == spec.name) {
+        route_labels::add_to(&mut spec.labels, &transfer.route);
     }
     spec
 }

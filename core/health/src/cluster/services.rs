@@ -302,7 +302,12 @@ fn fix_for_failure(name: &str, host: &str, failure: Option<FailureReason>) -> St
         }
         Some(FailureReason::NoHttpResponse) => {
             format!(
-                "Make the program respond to HTTP requests, without TLS, on 0.0.0.0 at the route's target port. Check the logs with `{logs}`."
+                "Make the program respond on 0.0.0.0 at its target ports, and to a route's requests without TLS. Check the logs with `{logs}`."
+            )
+        }
+        Some(FailureReason::StartTimeout) => {
+            format!(
+                "The container keeps running. If it is only slow, raise `start_period`. Check the logs with `{logs}`."
             )
         }
         Some(FailureReason::OutOfMemory) => {

@@ -164,6 +164,7 @@ mod tests {
             labels: None,
             is_ipv6_disabled: false,
             route_target: None,
+            is_fallback: false,
         }
     }
 

@@ -177,7 +177,7 @@ impl Zone {
         (!candidates.is_empty()).then(|| choose(&candidates, avoided).listed.iter().map(ranked).collect())
     }
 
-    /// Draining does not change which endpoints are listed, so zones do not track it.
+    /// Draining and being a fallback do not change which endpoints are listed, so zones do not track them.
     fn standing(&self, at: &NamedAddress) -> Standing {
         let readiness = self.endpoints.get(&at.endpoint).map(|one| one.readiness).unwrap_or_default();
         Standing {
@@ -185,6 +185,7 @@ impl Zone {
             readiness,
             is_drained: false,
             is_absent: false,
+            is_fallback: false,
             is_encrypted: self.is_encrypted,
         }
     }

@@ -13,6 +13,7 @@ pub struct Standing {
     pub is_absent: bool,
     /// The endpoint is on a network that uses IPsec.
     pub is_encrypted: bool,
+    pub is_fallback: bool,
 }
 
 /// Endpoints are compared by these fields, in this order. The lowest rank is the best.
@@ -22,6 +23,7 @@ pub(crate) struct Rank {
     /// A ready endpoint on a doubted or silent node may work, and a starting one is known not to.
     readiness: u8,
     avoidance: Option<Avoidance>,
+    is_fallback: bool,
     is_drained: bool,
 }
 
@@ -31,7 +33,8 @@ impl Standing {
         let is_absent = assigned.peers.get(&endpoint.node).is_some_and(|peer| peer.is_absent);
         let is_encrypted =
             assigned.networks.get(&endpoint.network).is_some_and(|network| assigned.uses_esp(network));
-        Self { node: endpoint.node, readiness: endpoint.readiness, is_drained, is_absent, is_encrypted }
+        let Endpoint { node, readiness, is_fallback, .. } = *endpoint;
+        Self { node, readiness, is_drained, is_absent, is_encrypted, is_fallback }
     }
 
     /// The strongest reason that applies on the endpoint's network.
@@ -47,6 +50,7 @@ impl Standing {
             is_out_of_reach: avoidance >= Some(Avoidance::Lost),
             readiness: self.readiness.rank(),
             avoidance,
+            is_fallback: self.is_fallback,
             is_drained: self.is_drained,
         }
     }
@@ -106,7 +110,14 @@ mod tests {
         for (&(readiness, avoidance), number) in endpoints.iter().zip(1u8..) {
             let node = NodeId::from_random([number; 16]);
             all.push((
-                Standing { node, readiness, is_drained: false, is_absent: false, is_encrypted: false },
+                Standing {
+                    node,
+                    readiness,
+                    is_drained: false,
+                    is_absent: false,
+                    is_encrypted: false,
+                    is_fallback: false,
+                },
                 number,
             ));
             avoided.extend(avoidance.map(|reason| (node, [reason].into())));
@@ -117,8 +128,14 @@ mod tests {
     #[test]
     fn absent_node_gets_no_new_connections_but_keeps_its_flows_and_names() {
         let node = NodeId::from_random([1; 16]);
-        let present =
-            Standing { node, readiness: Ready, is_drained: false, is_absent: false, is_encrypted: false };
+        let present = Standing {
+            node,
+            readiness: Ready,
+            is_drained: false,
+            is_absent: false,
+            is_encrypted: false,
+            is_fallback: false,
+        };
         let chosen =
             choose(&[(present, 1), (Standing { is_absent: true, ..present }, 2)], &AvoidedNodes::new());
         assert_eq!(chosen, Eligible { new: [1].into(), kept: [1, 2].into(), listed: [1, 2].into() });
@@ -140,8 +157,14 @@ mod tests {
     #[test]
     fn vxlan_fault_does_not_count_on_an_encrypted_network() {
         let node = NodeId::from_random([1; 16]);
-        let standing =
-            Standing { node, readiness: Ready, is_drained: false, is_absent: false, is_encrypted: true };
+        let standing = Standing {
+            node,
+            readiness: Ready,
+            is_drained: false,
+            is_absent: false,
+            is_encrypted: true,
+            is_fallback: false,
+        };
         let avoided = AvoidedNodes::from([(node, [Doubted, Unreachable].into())]);
         assert_eq!(standing.avoidance(&avoided), Some(Doubted));
     }

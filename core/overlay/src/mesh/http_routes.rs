@@ -122,6 +122,7 @@ mod tests {
                 is_drained: false,
                 is_absent: false,
                 is_encrypted: false,
+                is_fallback: false,
             },
             address: SocketAddrV4::new(Ipv4Addr::LOCALHOST, number.into()),
         };

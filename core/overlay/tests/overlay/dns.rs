@@ -28,6 +28,7 @@ fn endpoint(number: u8, name: &str, aliases: &[&str], addresses: &[&str]) -> End
         labels: None,
         is_ipv6_disabled: false,
         route_target: None,
+        is_fallback: false,
     }
 }
 

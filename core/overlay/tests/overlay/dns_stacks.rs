@@ -52,6 +52,7 @@ fn run(zone: &mut Zone, number: u8, full_name: &str, discovery: Discovery) {
         labels: None,
         is_ipv6_disabled: false,
         route_target: None,
+        is_fallback: false,
     });
 }
 
@@ -84,6 +85,8 @@ fn task(stack: &str) -> AssignedTask {
         expected_volumes: Vec::new(),
         is_probed: false,
         macvlans: Vec::new(),
+        has_safe_defaults: false,
+        must_serve: Default::default(),
     }
 }
 

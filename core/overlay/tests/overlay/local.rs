@@ -211,6 +211,7 @@ fn desired(networks: &[&LocalNetwork], sandboxes: &[&[usize]]) -> Desired {
                 labels: None,
                 is_ipv6_disabled: false,
                 route_target: None,
+                is_fallback: false,
             };
             endpoints.insert(of, endpoint);
             interfaces.insert(of, Arc::from(format!("eth{nth}")));

@@ -82,6 +82,7 @@ impl World {
             labels: None,
             is_ipv6_disabled: false,
             route_target: None,
+            is_fallback: false,
         };
         if node == 1 {
             let netns = format!("/run/sb-{sandbox}").into();

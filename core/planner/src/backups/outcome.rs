@@ -2,8 +2,8 @@
 
 use super::callers::unaware_caller;
 use crate::counts::{count_wanted, finished_slots};
-use crate::obstacle::Prospect;
 use crate::prerequisites::{check_prerequisites, count_up};
+use crate::task_result::{GAVE_UP, TaskResult, is_stuck, task_result};
 use crate::waiting::waiting;
 use alloc::format;
 use alloc::string::String;
@@ -57,21 +57,21 @@ pub fn comeback(state: &State, service: &Service, now_ms: u64) -> Comeback {
         return Comeback::Migrating(format!("running the pre_start steps of {name}"));
     }
     if !finished_slots(state, service, SlotResult::GaveUp).is_empty() {
-        return Comeback::Failed(describe(
-            "its task has failed, and the restart policy allows no further attempt",
-        ));
+        return Comeback::Failed(describe(GAVE_UP));
     }
-    if let Some(blocked) =
-        waiting(state, service, now_ms).iter().find(|waiting| waiting.prospect != Prospect::Soon)
-    {
+    if let Some(blocked) = waiting(state, service, now_ms).iter().find(|waiting| is_stuck(waiting)) {
         return Comeback::Failed(describe(&blocked.reason));
     }
     if let Err(blocked) = check_prerequisites(state, service, now_ms) {
         return Comeback::Dependent(describe(&blocked.reason));
     }
-    let failing = state
-        .tasks_of(&service.id)
-        .find(|task| task.is_live() && !task.is_running() && task.status.failures > 0);
-    let why = failing.map(|task| describe(task.status.without_details().failure_message()));
-    Comeback::Pending(why.unwrap_or_else(|| format!("waiting for {name}")))
+    // A task may fail any number of times while the other services come back.
+    let results = state.tasks_of(&service.id).filter(|task| task.is_live() && !task.is_running());
+    let failure =
+        results.map(|task| task_result(service, task, u32::MAX, now_ms)).find_map(|result| match result {
+            TaskResult::Failed(why) => Some(Comeback::Failed(describe(&why))),
+            TaskResult::Failing(why) | TaskResult::LacksData(why) => Some(Comeback::Pending(describe(&why))),
+            TaskResult::Starting | TaskResult::Stable => None,
+        });
+    failure.unwrap_or_else(|| Comeback::Pending(format!("waiting for {name}")))
 }

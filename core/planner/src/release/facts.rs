@@ -5,6 +5,7 @@ use crate::lost::has_running_engine;
 use crate::obstacle::{WaitCause, Waiting};
 use crate::pace::has_recorded_monitor_run;
 use crate::runs::next_run_ms;
+use crate::strategy::Strategy;
 use crate::waiting::waiting;
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -29,12 +30,16 @@ pub fn stack_facts(state: &State, stack: &str, run: &ReleaseRun, now_ms: u64) ->
             let Some(service) = state.service_of_stack(stack, name) else { continue };
             let known =
                 facts.services.entry(name.clone()).or_insert_with(|| service_facts(state, service, now_ms));
-            // These two cost a pass of the scheduler and the parsing of a spec.
+            // These cost a pass of the scheduler and the parsing of a spec.
             if step.state == StepState::Running && *name == step.name {
                 let obstacle = obstacle(state, service, now_ms);
                 known.awaits_daemon =
                     obstacle.as_ref().is_some_and(|waiting| waiting.cause == WaitCause::Daemon);
                 known.obstacle = obstacle.map(|waiting| waiting.reason);
+                // A taker may need what the old containers have until they exit.
+                known.is_side_by_side = service.update.is_some()
+                    && Strategy::of(state, service).is_side_by_side
+                    && !run.steps.iter().any(|other| other.takes_from.contains(name));
                 known.max_attempts = TaskTemplate::parse(&service.spec.template)
                     .unwrap_or_default()
                     .restart_policy
@@ -44,7 +49,11 @@ pub fn stack_facts(state: &State, stack: &str, run: &ReleaseRun, now_ms: u64) ->
     }
     let stopping = state.tasks().filter(|task| task.is_stopping() && task.stack.as_deref() == Some(stack));
     for task in stopping.filter(|task| state.service(&task.service).is_none()) {
-        facts.leftovers.entry(task.service_name.to_string()).or_default().push(task_facts(state, task));
+        facts
+            .leftovers
+            .entry(task.service_name.to_string())
+            .or_default()
+            .push(task_facts(state, task, now_ms));
     }
     facts
 }
@@ -59,6 +68,7 @@ fn service_facts(state: &State, service: &Service, now_ms: u64) -> ServiceFacts 
         is_scheduled: service.is_scheduled(),
         next_run_ms: next_run_ms(service).unwrap_or_default(),
         is_good: service.is_good,
+        has_volumes: !service.spec.local_volumes.is_empty(),
         update: service.update.clone(),
         wanted: count_wanted(state, service, now_ms),
         completed: finished_slots(state, service, SlotResult::Completed).len(),
@@ -69,7 +79,7 @@ fn service_facts(state: &State, service: &Service, now_ms: u64) -> ServiceFacts 
         is_step_running: state.step_tasks(service).any(|task| is_reachable(state, task)),
         awaits_promotion: service.awaits_promotion(),
         is_promotable: service.promotable_since_ms().is_some(),
-        tasks: tasks.into_iter().map(|task| task_facts(state, task)).collect(),
+        tasks: tasks.into_iter().map(|task| task_facts(state, task, now_ms)).collect(),
         ..ServiceFacts::default()
     }
 }
@@ -83,13 +93,14 @@ fn hook_facts(service: &Service, hook: &HookRun) -> HookFacts {
     }
 }
 
-fn task_facts(state: &State, task: &Task) -> TaskFacts {
+fn task_facts(state: &State, task: &Task, now_ms: u64) -> TaskFacts {
     TaskFacts {
         hostname: state.hostname(task.node),
         is_reachable: is_reachable(state, task),
         is_current: state.service(&task.service).is_some_and(|service| service.version == task.version),
         slot: task.slot,
         wanted: task.wanted,
+        status_age_ms: now_ms.saturating_sub(task.reported_ms),
         status: task.status.clone(),
     }
 }

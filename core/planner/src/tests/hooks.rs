@@ -88,7 +88,7 @@ impl Cluster {
         (0..NODES).find(|node| id(*node) == task.node).unwrap()
     }
 
-    fn step(&self) -> Option<Task> {
+    pub(super) fn step(&self) -> Option<Task> {
         let mut steps = self.state.tasks().filter(|task| task.service != id(1) && task.is_live());
         let step = steps.next().cloned();
         assert!(steps.next().is_none(), "two steps run at once");

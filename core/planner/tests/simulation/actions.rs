@@ -114,11 +114,20 @@ impl World {
             has_host_port: has_gates && self.percent(25),
             steps: if has_gates && self.percent(70) { self.random_steps() } else { Vec::new() },
             canaries: if has_gates && kind != Kind::Database { self.pick(&[0, 1, 1, 2]) } else { 0 },
+            is_plain_site: false,
         };
+        let may_be_plain =
+            matches!(kind, Kind::Web | Kind::Agent) && self.state.feature_level() >= SAFE_DEFAULTS_LEVEL;
+        let app = if may_be_plain && self.percent(50) { self.plain_site(app) } else { app };
         let id = self.id();
         self.note_deploy(id, &app, false);
         let create = CreateService { id, spec: self.read(id, app), release: ReleasePart::default() };
         self.ask(Command::CreateService(Box::new(create))).map(drop)
+    }
+
+    fn plain_site(&mut self, app: App) -> App {
+        let data = if self.percent(70) { Data::None } else { app.data };
+        App { data, ..app.into_plain_site() }
     }
 
     fn read(&mut self, id: ServiceId, app: App) -> StoredSpec {
@@ -194,7 +203,10 @@ impl World {
             if_revision: None,
             same_container,
             is_redeploy,
-            release: ReleasePart::default(),
+            release: ReleasePart {
+                has_safe_defaults: self.apps[&service].is_plain_site,
+                ..ReleasePart::default()
+            },
         })))
         .map(drop)
     }

@@ -145,11 +145,25 @@ pub struct App {
     /// The steps of the hook. A step that `Serves` hangs until its timeout.
     pub steps: Vec<Behavior>,
     pub canaries: u32,
+    /// It has a port in the mesh and no `update_config`, and is deployed with the safe defaults.
+    pub is_plain_site: bool,
 }
 
 impl App {
     pub fn good_behavior(kind: Kind) -> Behavior {
         if kind == Kind::Job { Behavior::Finishes } else { Behavior::Serves }
+    }
+
+    /// The settings that remain are what the safe defaults amount to.
+    pub fn into_plain_site(self) -> Self {
+        Self {
+            is_plain_site: true,
+            order: None,
+            parallelism: 1,
+            failure_action: "rollback",
+            canaries: 0,
+            ..self
+        }
     }
 
     pub fn has_gates(&self) -> bool {
@@ -174,6 +188,7 @@ impl App {
         let hook = (!self.steps.is_empty()).then(|| (PRE_START_LABEL, steps.to_string()));
         let canaries = (self.canaries > 0).then(|| (CANARY_LABEL, self.canaries.to_string()));
         let stack = self.name.starts_with(STACK).then(|| (STACK_LABEL, STACK.to_string()));
+        let stack = stack.or(self.is_plain_site.then(|| (STACK_LABEL, "site".to_string())));
         hook.into_iter().chain(canaries).chain(stack).collect()
     }
 
@@ -202,14 +217,16 @@ impl App {
         let (update, rollback) = (rules(self.failure_action), rules("pause"));
         let port =
             json!({ "TargetPort": 80, "PublishedPort": 8000 + self.kind as u16, "PublishMode": "host" });
+        let mesh_port = self.is_plain_site.then(|| json!({ "TargetPort": 8080 }));
+        let ports = Vec::from_iter(self.has_host_port.then_some(port).into_iter().chain(mesh_port));
         json!({
             "Name": self.name,
             "Labels": self.labels(),
             "Mode": mode,
             "TaskTemplate": template,
-            "UpdateConfig": update,
-            "RollbackConfig": rollback,
-            "EndpointSpec": only_if(self.has_host_port, json!({ "Ports": [port] })),
+            "UpdateConfig": only_if(!self.is_plain_site, update),
+            "RollbackConfig": only_if(!self.is_plain_site, rollback),
+            "EndpointSpec": only_if(!ports.is_empty(), json!({ "Ports": ports })),
         })
         .to_string()
     }

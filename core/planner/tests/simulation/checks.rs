@@ -2,6 +2,7 @@
 
 use crate::app::{Behavior, Kind, MAX_ATTEMPTS};
 use crate::host::Attempt;
+use crate::releases::STACK;
 use crate::world::{Checked, World};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::*;
@@ -150,6 +151,7 @@ impl World {
         }
         let is_stopped_by_plan = before.wanted && !task.wanted && matches!(command, Command::ChangeTasks(_));
         if is_stopped_by_plan && task.is_running() && !service.spec.mode.is_job() {
+            self.check_site_stop(service, task, state)?;
             self.check_stop(service, task, state)
         } else {
             Ok(())
@@ -227,6 +229,12 @@ impl World {
             service.spec.name, service.version, update.phase, update.message
         ));
         self.seen.insert(format!("rollout {:?}", update.phase));
+        if update.phase == UpdatePhase::Paused
+            && before.is_in_update()
+            && !service.spec.name.as_str().starts_with(STACK)
+        {
+            self.check_site_pause(before, service, state)?;
+        }
         let has_failed = self.ledger.failed_rollouts.iter().any(|(id, _)| *id == service.id);
         self.ledger.failed_rollouts.retain(|(id, _)| *id != service.id);
         self.ledger.rollouts.remove(&service.id);

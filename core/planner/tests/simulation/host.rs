@@ -4,7 +4,7 @@ use crate::app::{Behavior, Data};
 use crate::disk::Disk;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use swarm_model::{AssignedTask, FailureReason, JobOrigin, NodeId, ServiceId, TaskId, TaskStatus};
+use swarm_model::{AssignedTask, FailureReason, Headroom, JobOrigin, NodeId, ServiceId, TaskId, TaskStatus};
 use swarm_services::{Action, Container, ContainerState, ExitCause, Health, TaskHistory, TaskTemplate};
 
 const PULL_MS: u64 = 1_500;
@@ -151,7 +151,9 @@ impl Host {
                             (FailureReason::ImagePull, "no such image".into()),
                             now,
                         ),
-                        Some(_) if action == Action::Prepare => history.note_prepared(),
+                        Some(_) if action == Action::Prepare => {
+                            history.note_prepared(Some(headroom(self.number)))
+                        }
                         Some(_) if behavior == Behavior::CannotStart => history.note_refusal(
                             task,
                             policy,
@@ -193,6 +195,11 @@ impl Host {
         self.due_ms = exits.filter(|at_ms| *at_ms > now_ms).chain(due).min();
         attempts
     }
+}
+
+/// One host has memory for a single further task, and one for none.
+fn headroom(host: usize) -> Headroom {
+    Headroom { free_bytes: [9, 1, 9, 0].get(host).copied().unwrap_or(9), task_bytes: 1 }
 }
 
 fn inspect(container: &SimContainer, now_ms: u64) -> Container {

@@ -1,4 +1,4 @@
-//! Simulates services under random operator actions and faults, and checks the invariants O1 to O12 and R1 to R7 of
+//! Simulates services under random operator actions and faults, and checks the invariants O1 to O13 and R1 to R7 of
 //! `docs/development/invariants.md`.
 //!
 //! The scheduler, the replicated state, the reading of specs and the nodes' restart logic are the real code. Engines, registries, sessions
@@ -17,6 +17,7 @@ mod gates;
 mod host;
 mod rebalance;
 mod releases;
+mod safe_defaults;
 mod world;
 
 use std::collections::BTreeMap;
@@ -27,7 +28,9 @@ use world::{Checked, World};
 const STEPS: usize = 400;
 
 /// These events must occur in a run of many seeds. Without them, the checks would prove nothing.
-const EXPECTED: [&str; 27] = [
+const EXPECTED: [&str; 29] = [
+    "site replaced side by side",
+    "site stopped first for room",
     "canaries promoted",
     "canaries waited at rest",
     "canary started",

@@ -1,10 +1,10 @@
-//! Tests of the reversal of a failed handover.
+//! Tests of the reversal of a failed transfer.
 
 use super::*;
 use swarm_model::Reversal::{Nothing, PortsAndRoutes, Recreation, Removal, Rollback};
 
 /// `old` has made way for `new`, which has failed.
-fn failed_handover(holder: StepKind) -> Stack {
+fn failed_transfer(holder: StepKind) -> Stack {
     let mut stack = Stack::default();
     stack.add("old", holder, Done).handback = Handback::Possible;
     stack.add("new", Deploy, failed()).handback = Handback::Possible;
@@ -27,7 +27,7 @@ fn ends() -> Next {
 
 #[test]
 fn taker_keeps_a_port_only_while_a_task_serves_it() {
-    let mut stack = failed_handover(Remove);
+    let mut stack = failed_transfer(Remove);
     assert_eq!(stack.at(0), reverses(1, &[Removal, Nothing, PortsAndRoutes]));
     stack.service("new").has_stable_task = true;
     assert_eq!(stack.at(0), ends());
@@ -37,7 +37,7 @@ fn taker_keeps_a_port_only_while_a_task_serves_it() {
 
 #[test]
 fn holder_with_data_gets_its_ports_back_but_not_its_version() {
-    let mut stack = failed_handover(Deploy);
+    let mut stack = failed_transfer(Deploy);
     stack.steps[1].handback = Handback::Done(Removal);
     assert_eq!(stack.at(0), reverses(0, &[Nothing, PortsAndRoutes]));
     stack.steps[0].rollback = GroupRollback::Follows;
@@ -46,7 +46,7 @@ fn holder_with_data_gets_its_ports_back_but_not_its_version() {
 
 #[test]
 fn data_returns_only_on_request_or_before_the_taker_starts() {
-    let mut stack = with_data(failed_handover(Remove));
+    let mut stack = with_data(failed_transfer(Remove));
     assert_eq!(stack.at(0), ends());
     stack.service("new").awaits_hook = true;
     assert_eq!(stack.at(0), reverses(1, &[Removal, Rollback]));
@@ -57,7 +57,7 @@ fn data_returns_only_on_request_or_before_the_taker_starts() {
 
 #[test]
 fn data_returns_only_after_the_taker_has_exited() {
-    let mut stack = with_data(failed_handover(Remove));
+    let mut stack = with_data(failed_transfer(Remove));
     stack.steps[1].handback = Handback::Done(Removal);
     assert_eq!(stack.at(0), reverses(0, &[Recreation]));
     for (is_reachable, expected) in [(true, Next::Watch), (false, reverses(0, &[]))] {
@@ -78,7 +78,7 @@ fn holder_that_rolls_back_takes_its_group_along() {
 
 #[test]
 fn global_taker_without_a_node_is_not_done() {
-    let mut stack = failed_handover(Remove);
+    let mut stack = failed_transfer(Remove);
     stack.steps[1].state = Running;
     *stack.service("new") =
         ServiceFacts { obstacle: Some("no suitable node".into()), ..ServiceFacts::default() };

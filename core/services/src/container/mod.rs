@@ -5,7 +5,9 @@ mod config;
 mod engine;
 mod file_contents;
 mod file_mounts;
+mod log_limit;
 mod mounts;
+mod own_name;
 mod security;
 mod stack_volumes;
 
@@ -13,6 +15,8 @@ pub use config::FieldError;
 pub(crate) use config::{container_config, driver_options, find_invalid_env};
 pub(crate) use engine::ContainerConfig;
 pub use file_contents::{FetchedContents, SecretOrConfigContentsError, file_contents};
+pub use log_limit::LogDefaults;
+pub use own_name::health_check_calls;
 pub(crate) use security::seccomp_profile;
 pub use stack_volumes::{ForeignVolume, StackVolume};
 
@@ -43,6 +47,8 @@ pub struct Host {
     pub engine_run: EngineRun,
     /// The version of the engine's API, as in `(1, 41)`.
     pub api_version: (u32, u32),
+    /// `None` if they are unknown.
+    pub log_defaults: Option<LogDefaults>,
 }
 
 /// One of the engine's networks, with the addresses that the task has there.
@@ -53,6 +59,8 @@ pub struct ContainerNetwork {
     pub network: String,
     pub ipv4: Option<Ipv4Addr>,
     pub ipv6: Option<Ipv6Addr>,
+    /// The task's names that have a virtual IP there, each with the task's own address.
+    pub own_names: Vec<(String, Ipv4Addr)>,
 }
 
 /// A secret, a config or project files.
@@ -126,6 +134,10 @@ pub fn container_request(
         return Err(RequestError::Env(field));
     }
     config.labels.extend(task_labels(task, host, &name));
+    config.host.extra_hosts.extend(own_name::own_hosts(&template.container, networks));
+    if let Some(defaults) = host.log_defaults.as_ref().filter(|_| task.has_safe_defaults) {
+        log_limit::limit(&mut config.host.log, defaults);
+    }
     api_socket::mount(&mut config.host.mounts, &task.service_labels, host);
     file_mounts::add_file_mounts(&mut config.host, files)?;
     mounts::use_older_forms(&mut config.host, host.api_version);

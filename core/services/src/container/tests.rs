@@ -16,6 +16,7 @@ pub fn host() -> Host {
         read_socket: "/run/swarmd/read/api".into(),
         engine_run: EngineRun { id: "7".into(), has_live_restore: false },
         api_version: (1, 50),
+        log_defaults: None,
     }
 }
 
@@ -128,6 +129,7 @@ fn a_service_becomes_a_container_with_the_same_meaning() {
         network: name.into(),
         ipv4: Some(Ipv4Addr::new(10, 0, 1, last)),
         ipv6: None,
+        own_names: Vec::new(),
     };
     let files = [ContainerFile { source: "/run/key".into(), target: "/etc/key".into(), relabel: None }];
     let request =

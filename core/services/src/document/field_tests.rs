@@ -301,6 +301,7 @@ fn observed_effect(before: &StoredSpec, document: &Value) -> Effect {
             network: id.as_str().into(),
             ipv4: None,
             ipv6: None,
+            own_names: Vec::new(),
         };
         let attached = TaskTemplate::parse(&spec.template).unwrap().networks;
         let networks: Vec<_> =

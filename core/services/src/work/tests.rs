@@ -276,7 +276,7 @@ fn held_task_gets_its_image_and_starts_when_released() {
     let (action, status) = history.next(&held, &policy, None, SECOND);
     assert_eq!((action, status.is_prepared, status.attempts), (Action::WaitUntil(SECOND * 6), false, 0));
     assert_eq!(history.next(&held, &policy, None, SECOND * 6).0, Action::Prepare);
-    history.note_prepared();
+    history.note_prepared(None);
     let (action, status) = history.next(&held, &policy, None, SECOND * 7);
     assert_eq!((action, status.is_prepared), (Action::Wait, true));
     assert_eq!(history.next(&task(), &policy, None, SECOND * 8).0, Action::Start);

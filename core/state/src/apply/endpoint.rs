@@ -178,6 +178,7 @@ fn plan(placement: &Placement<'_>, new: &NewEndpoint) -> Result<Planned, Refusal
         labels: new.labels.as_ref().and_then(|labels| labels.on_network(network.predefined)),
         is_ipv6_disabled: false,
         route_target: new.route_target.clone(),
+        is_fallback: false,
     });
     Ok(Planned::New { endpoint, found })
 }

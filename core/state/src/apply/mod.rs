@@ -40,6 +40,7 @@ mod role;
 mod rollbacks;
 mod rollout;
 mod routes;
+mod safe_defaults;
 mod secrets_and_configs;
 mod service;
 mod slot;

@@ -13,8 +13,8 @@ use crate::{Refusal, State, endpoints_of_task, size};
 use alloc::sync::Arc;
 use ipnet::IpNet;
 use swarm_model::{
-    FailureAction, ImageRef, MAX_ROUTES, Network, PortRange, SecretOrConfigId, Service, ServiceMode,
-    StoredSpec, TENANT_LEVEL,
+    ImageRef, MAX_ROUTES, Network, PortRange, SecretOrConfigId, Service, ServiceMode, StoredSpec,
+    TENANT_LEVEL,
 };
 
 /// Admins have no such limit. It bounds the time that deployers can add to each search for conflicting names.
@@ -183,7 +183,7 @@ impl<'s> Quota<'s> {
         if self.state.step_owner(service).is_some() {
             return 0;
         }
-        let may_roll_back = service.spec.update.on_failure == FailureAction::Rollback
+        let may_roll_back = service.spec.may_roll_back(service.has_safe_defaults)
             && (!service.is_good || service.is_paused() || service.is_in_update());
         let of_spec = |spec: &StoredSpec| demand(spec, self.scale(service, spec, nodes));
         let target = service.previous.as_ref().filter(|_| may_roll_back);

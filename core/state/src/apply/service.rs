@@ -3,7 +3,7 @@
 use super::port_modes::PortCheck;
 use super::{
     Step, capacity, hook, images, job, name_owners, one_off, ownership, ports, probes, quota, releases,
-    routes, secrets_and_configs, slot, task,
+    routes, safe_defaults, secrets_and_configs, slot, task,
 };
 use crate::limits::{MAX_ENDPOINTS_PER_COMMAND, MAX_SERVICES, MAX_TASKS, MAX_VOLUME_NAME_BYTES};
 use crate::query::services::{needs_ingress, publishes_on_ingress};
@@ -69,6 +69,8 @@ pub fn create_with_files(
         gates: Gates::default(),
         route_claims: BTreeMap::new(),
         probed_from: None,
+        has_safe_defaults: false,
+        had_stable_version: false,
     };
     releases::check_not_superseded(step.state, service.stack.as_deref(), *release)?;
     service.gates.is_start_held = release.holds_start;
@@ -76,6 +78,7 @@ pub fn create_with_files(
         service.gates.awaiting_hook.insert(service.container());
     }
     probes::begin(step, &mut service, *release);
+    safe_defaults::begin(step, &mut service, *release);
     routes::queue(step.state, &mut service, release.queues_routes.then_some(step.index));
     routes::check_service(step.state, &service)?;
     job::follow_spec(step, None, &mut service);

@@ -1,7 +1,9 @@
 //! Carries out the leader's decisions about tasks, and rejects those that are outdated or would put a volume at risk.
 
 use super::service::existing;
-use super::{Step, gates, images, job, node, rebalance, slot, task_endpoints, version, volume};
+use super::{
+    Step, gates, images, job, node, rebalance, safe_defaults, slot, task_endpoints, version, volume,
+};
 use crate::limits::{MAX_SLOTS, MAX_TASKS, MAX_TASKS_PER_COMMAND};
 use crate::{ChangeTasks, Event, NewTask, Refusal, Reply, TaskChange, endpoints_of_task};
 use alloc::vec::Vec;
@@ -36,6 +38,9 @@ pub fn change(step: &mut Step<'_>, command: &ChangeTasks) -> Result<Reply, Refus
             }
             TaskChange::Stop(task) => stop_one(step, *task),
             TaskChange::CancelMove(task) => rebalance::set_destination(step, *task, None),
+            TaskChange::SetFallback(task, is_fallback) => {
+                safe_defaults::set_fallback(step, &service, *task, *is_fallback)
+            }
             TaskChange::Adopt(task) => adopt(step, &service, *task),
             TaskChange::RemoveSlot(number) => remove_slot(step, &service, *number),
         }
@@ -124,6 +129,9 @@ fn place_one(
         expected_volumes: Vec::new(),
         stack: service.stack.clone(),
         is_probed: service.is_probed(new.version),
+        has_safe_defaults: service.has_safe_defaults,
+        must_serve: safe_defaults::duties(step.state, service, SlotId::new(new.slot, new.node)),
+        is_fallback: false,
     };
     if step.state.has_slots() {
         if step.state.slot(service.id, task.slot_id()).is_none() && step.state.slot_count() >= MAX_SLOTS {

@@ -8,8 +8,8 @@ use crate::{Refusal, Reply, ReportTasks, State};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use swarm_model::{
-    ANONYMOUS_VOLUMES_LEVEL, FailedAttempt, NodeId, ServiceId, SessionId, SlotId, Task, TaskId, TaskState,
-    TaskStatus,
+    ANONYMOUS_VOLUMES_LEVEL, FailedAttempt, NodeId, SAFE_DEFAULTS_LEVEL, ServiceId, SessionId, SlotId, Task,
+    TaskId, TaskState, TaskStatus,
 };
 
 pub fn report(step: &mut Step<'_>, report: &ReportTasks) -> Result<Reply, Refusal> {
@@ -24,6 +24,9 @@ pub fn report(step: &mut Step<'_>, report: &ReportTasks) -> Result<Reply, Refusa
         }
         if status.data != status.data.bounded(ANONYMOUS_VOLUMES_LEVEL) {
             return Err(Refusal::Invalid("the report on a task's data is too large".into()));
+        }
+        if status.start != status.start.bounded(SAFE_DEFAULTS_LEVEL) {
+            return Err(Refusal::Invalid("the report on what a task serves is too large".into()));
         }
     }
     let is_unfinished_on_node = |state: &State, id| {

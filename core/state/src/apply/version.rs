@@ -4,7 +4,7 @@ use super::gates::{self, Intent};
 use super::service::{check_spec, choose_ports, existing};
 use super::{
     Step, capacity, hook, job, name_owners, ownership, probes, quota, rebalance, releases, rollbacks, routes,
-    secrets_and_configs, slot,
+    safe_defaults, secrets_and_configs, slot,
 };
 use crate::{Event, NameChange, Refusal, ReleasePart, Reply, ServiceChange, UpdateService};
 use alloc::format;
@@ -27,13 +27,13 @@ pub fn update(step: &mut Step<'_>, update: &UpdateService) -> Result<Reply, Refu
     }
     match &update.change {
         ServiceChange::To(spec) => change_to(step, &before, spec, update)?,
-        ServiceChange::Back => roll_back_on_request(step, &before)?,
+        ServiceChange::Back => roll_back_on_request(step, &before, update.release)?,
     }
     Ok(Reply::Service { service: before.id, revision: step.index })
 }
 
 /// A second request undoes the first.
-fn roll_back_on_request(step: &mut Step<'_>, before: &Service) -> Result<(), Refusal> {
+fn roll_back_on_request(step: &mut Step<'_>, before: &Service, part: ReleasePart) -> Result<(), Refusal> {
     let target = before.rollback_target();
     let mut service =
         roll_back(step, before, target, "manually requested rollback", RolloutCause::Requested)?;
@@ -47,6 +47,7 @@ fn roll_back_on_request(step: &mut Step<'_>, before: &Service) -> Result<(), Ref
     } else {
         service.previous = undone;
     }
+    safe_defaults::follow_update(step, before, &mut service, part);
     quota::check_tasks(step, &service, Some(before))?;
     rollbacks::note_undone(step, before, &service.spec);
     put(step, before, service);
@@ -91,6 +92,7 @@ fn change_to(
     let holds_start = update.release.holds_start || stays_held(before, &service.spec, update)?;
     gates::follow_hold(step.state, before, &mut service, ReleasePart { holds_start, ..update.release });
     probes::follow_update(step, before, &mut service, update.release);
+    safe_defaults::follow_update(step, before, &mut service, update.release);
     capacity::check_spec_bytes(step.state, &service, Some(before))?;
     quota::check_service(step, &service, Some(before))?;
     service.stack = service.stack.or_else(|| ownership::first_owner(step.state, &service.spec.labels));
@@ -323,6 +325,9 @@ pub fn update_services_using(
         let part = ReleasePart { holds_start: before.gates.is_start_held, ..ReleasePart::default() };
         gates::follow_hold(step.state, &before, &mut service, part);
         probes::follow_restart(&before, &mut service);
+        // Docker's client cannot change the data.
+        let part = ReleasePart { has_safe_defaults: true, ..ReleasePart::default() };
+        safe_defaults::follow_update(step, &before, &mut service, part);
         put(step, &before, service);
     }
     Ok(())

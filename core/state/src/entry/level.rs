@@ -4,16 +4,16 @@
 //! The level of a released command must never rise: a manager stops at an entry above its own level.
 
 use super::releases::HistoryChange;
-use super::services::{ServiceChange, UpdateService, Verdict};
+use super::services::{ServiceChange, TaskChange, UpdateService, Verdict};
 use super::volumes::MoveStep;
 use super::{Command, CreateNetwork, NewEndpoint};
 use swarm_model::{
     ANONYMOUS_VOLUMES_LEVEL, BACKUPS_LEVEL, CRASH_GRACE_LEVEL, DATA_LEVEL, DEPLOYER_LEVEL, DnsName,
-    FIRST_RELEASED_LEVEL, FULL_DISK_LEVEL, GROWTH_LEVEL, HAND_OVER_LEVEL, IMAGES_LEVEL, IPV6_DISABLED_LEVEL,
-    KEPT_TASKS_LEVEL, LOGIN_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, ORPHANS_LEVEL, POLICY_LEVEL,
-    REACHABILITY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RELEASE_RUNS_LEVEL, RELEASES_LEVEL, RESTARTS_LEVEL,
-    ROUTES_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, TUNNELS_LEVEL,
-    USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
+    FIRST_RELEASED_LEVEL, FULL_DISK_LEVEL, FailureReason, GROWTH_LEVEL, HAND_OVER_LEVEL, IMAGES_LEVEL,
+    IPV6_DISABLED_LEVEL, KEPT_TASKS_LEVEL, LOGIN_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, ORPHANS_LEVEL,
+    POLICY_LEVEL, REACHABILITY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RELEASE_RUNS_LEVEL, RELEASES_LEVEL,
+    RESTARTS_LEVEL, ROUTES_LEVEL, SAFE_DEFAULTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL,
+    SLOTS_LEVEL, TUNNELS_LEVEL, TaskStatus, USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
 };
 
 impl Command {
@@ -118,11 +118,18 @@ impl Command {
                 let has_data = report.tasks.iter().any(|(_, status)| !status.data.is_empty());
                 let has_handover = report.tasks.iter().any(|(_, status)| status.data.has_handover_fields());
                 let has_probe = report.tasks.iter().any(|(_, status)| status.lacked_http_response());
+                let has_start = report.tasks.iter().any(|(_, status)| reports_start(status));
                 highest_level(&[
+                    (has_start, SAFE_DEFAULTS_LEVEL),
                     (has_data, DATA_LEVEL),
                     (has_handover, ANONYMOUS_VOLUMES_LEVEL),
                     (has_probe, RELEASE_RUNS_LEVEL),
                 ])
+            }
+            Self::ChangeTasks(tasks) => {
+                let has_fallback =
+                    tasks.changes.iter().any(|change| matches!(change, TaskChange::SetFallback(..)));
+                highest_level(&[(has_fallback, SAFE_DEFAULTS_LEVEL)])
             }
             Self::NoteEngine(note) => {
                 let has_config_networks = note.engine.iter().any(|engine| !engine.config_networks.is_empty());
@@ -141,6 +148,10 @@ impl Command {
             _ => LOWEST_LEVEL,
         }
     }
+}
+
+fn reports_start(status: &TaskStatus) -> bool {
+    !status.start.is_empty() || status.failure() == Some(FailureReason::StartTimeout)
 }
 
 impl CreateNetwork {

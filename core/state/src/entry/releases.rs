@@ -7,7 +7,8 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use swarm_model::{
     DnsName, NodeId, RELEASE_RUNS_LEVEL, RELEASES_LEVEL, ReleaseResult, ReleaseStep, ReleaseWait, RequestId,
-    Reversal, Revision, SecretOrConfigId, ServiceId, StepState, StepWait, UserId, highest_level,
+    Reversal, Revision, SAFE_DEFAULTS_LEVEL, SecretOrConfigId, ServiceId, StepState, StepWait, UserId,
+    highest_level,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,6 +144,9 @@ pub struct ReleasePart {
     /// The service may get routes that another one of its stack has yet to give up.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub queues_routes: bool,
+    /// The change is no step of a release, but gets the same defaults. Since `SAFE_DEFAULTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub has_safe_defaults: bool,
 }
 
 impl ReleasePart {
@@ -150,6 +154,7 @@ impl ReleasePart {
         highest_level(&[
             (!self.is_none(), RELEASES_LEVEL),
             (self.holds_start || self.skips_hook || self.queues_routes, RELEASE_RUNS_LEVEL),
+            (self.has_safe_defaults, SAFE_DEFAULTS_LEVEL),
         ])
     }
 

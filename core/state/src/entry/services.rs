@@ -127,6 +127,8 @@ pub enum TaskChange {
     RemoveSlot(u32),
     /// The task stays on its node, although a rebalance was to move it.
     CancelMove(TaskId),
+    /// Sets [`Task::is_fallback`]. Since `SAFE_DEFAULTS_LEVEL`.
+    SetFallback(TaskId, bool),
 }
 
 /// Gives one node the volumes of another, which is gone.

@@ -249,6 +249,8 @@ impl State {
             checked_volumes: spec.map(|spec| spec.checked_volumes.clone()).unwrap_or_default(),
             macvlans: spec.map(|spec| spec.macvlans().cloned().collect()).unwrap_or_default(),
             is_probed: task.is_probed,
+            has_safe_defaults: task.has_safe_defaults,
+            must_serve: task.must_serve.clone(),
             expected_volumes: match spec {
                 Some(spec) if self.leaves_volumes(task, spec) || !task.is_live() => Vec::new(),
                 _ => task.expected_volumes.clone(),

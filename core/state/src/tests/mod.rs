@@ -22,7 +22,7 @@ mod name_owners;
 mod network_labels;
 mod networks;
 mod nodes;
-mod open_moves;
+mod open_transfers;
 mod ownership;
 mod pairs;
 mod port_modes;

@@ -172,7 +172,7 @@ fn unproven_service_needs_no_further_release_after_a_success() {
 }
 
 #[test]
-fn other_commands_do_not_interrupt_a_handover() {
+fn other_commands_do_not_interrupt_a_transfer() {
     let mut log = stack();
     log.ask(service(3, app(3, 1)));
     let step = ReleaseStep::new("s3".into(), StepKind::Remove);
@@ -231,7 +231,7 @@ fn removed_service_returns_with_its_id_and_secret_after_a_failed_fix() {
     assert_eq!(log.ask(log.planned(2, vec![keep(2), deploy(1, app(1, 3))])), Reply::Release(2));
     log.ask(log.taking(2));
     assert_eq!(log.open_run().steps[2].takes_from, ["s3"]);
-    assert!(log.refused(change(1, app(1, 4))).to_string().contains("is moving a port"));
+    assert!(log.refused(change(1, app(1, 4))).to_string().contains("is transferring a port"));
     for (step, way) in [(2, Reversal::Rollback), (0, Reversal::Recreation)] {
         let ways = vec![Reversal::Removal, way];
         let reversal = log.decided(RunStep::HandBack { step, failed: "s1".into(), ways });

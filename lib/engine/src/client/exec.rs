@@ -15,7 +15,7 @@ pub const NO_DETACH_KEYS: &str = "ctrl-^,ctrl-@,ctrl-_,ctrl-@,ctrl-^";
 /// The first version that gives a terminal its size before the process starts.
 const HAS_CONSOLE_SIZE: Version = (1, 42);
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ExecConfig {
     pub cmd: Vec<String>,

@@ -3,6 +3,7 @@
 use super::DockerClient;
 use super::container_call::Upload;
 use super::pull::parse_line;
+use crate::api::LogConfig;
 use crate::transport::DockerError;
 use hyper::{Request, header};
 use serde_json::json;
@@ -30,6 +31,19 @@ impl DockerClient {
 
     /// Creates a container with this name from the image, and removes it with its anonymous volumes. The container never starts.
     pub async fn try_image(&self, image: &str, container: &str) -> Result<(), DockerError> {
+        let id = self.create_idle_container(image, container).await?;
+        self.remove_container_if_present(&id).await
+    }
+
+    /// Like [`Self::try_image`]. The engine shows its default log options only in a container that has got them.
+    pub async fn default_log_config(&self, image: &str, container: &str) -> Result<LogConfig, DockerError> {
+        let id = self.create_idle_container(image, container).await?;
+        let details = self.inspect_container(&id).await;
+        self.remove_container_if_present(&id).await?;
+        Ok(details?.host_config.log_config)
+    }
+
+    async fn create_idle_container(&self, image: &str, container: &str) -> Result<String, DockerError> {
         self.remove_container_if_present(container).await?;
         // The engine rejects a container without a command, and an image need not have one.
         let body = json!({
@@ -38,8 +52,7 @@ impl DockerClient {
             "NetworkDisabled": true,
             "HostConfig": { "NetworkMode": "none" },
         });
-        let id = self.create_container(container, &body).await?;
-        self.remove_container_if_present(&id).await
+        self.create_container(container, &body).await
     }
 
     pub async fn remove_container_if_present(&self, container: &str) -> Result<(), DockerError> {

@@ -5,7 +5,9 @@ use super::records::Records;
 use super::rollback_help::with_rollback_help;
 use super::service_data::{check_data, check_writers};
 use super::service_gates::{self, check_canary_count, promotion_warning, release_part};
-use super::service_warnings::{cluster_warnings, older_nodes_warning, private_alias_warnings, spec_warnings};
+use super::service_warnings::{
+    cluster_warnings, older_nodes_warning, private_alias_warnings, site_gap_warning, spec_warnings,
+};
 use super::volume::record_existing;
 use super::{certificate_secrets, route_logins, routes};
 use crate::access::Authorized;
@@ -18,15 +20,17 @@ use swarm_deployer::{StackScope, network_outside_stack};
 use swarm_identity::random;
 use swarm_model::{
     DnsName, NETWORK_LABELS_NEED_UPGRADE, NetworkLabels, ONE_OFF_LABEL, POLICY_LEVEL, Purpose,
-    READ_SOCKET_LEVEL, RegistryLogin, STEP_JOB_LABEL, SecretOrConfigKind, Service, ServiceId, StoredSpec,
-    has_read_socket,
+    READ_SOCKET_LEVEL, RegistryLogin, SAFE_DEFAULTS_LEVEL, STEP_JOB_LABEL, SecretOrConfigKind, Service,
+    ServiceId, StoredSpec, has_read_socket,
 };
 use swarm_proto::v1;
 use swarm_services::{
     AcceptedService, DocumentError, FoundNetwork, SecretOrConfigError, ended_backup_warnings, inherit_login,
     is_built_in_network, read_service, replica_volume_warning, same_container_versions, with_host_ips,
 };
-use swarm_state::{Command, CreateService, Reply, ServiceChange, UpdateService, Verb, check_service_size};
+use swarm_state::{
+    Command, CreateService, ReleasePart, Reply, ServiceChange, UpdateService, Verb, check_service_size,
+};
 use tonic::Status;
 
 pub async fn create(
@@ -179,7 +183,10 @@ pub fn update_command(
     before: &Service,
     params: &v1::UpdateServiceRequest,
 ) -> Result<(UpdateService, Vec<String>), Status> {
-    let release = release_part(params.release.as_ref());
+    let knows_safe_defaults =
+        before.stack.is_some() && records.read(|state| state.feature_level()) >= SAFE_DEFAULTS_LEVEL;
+    let has_safe_defaults = params.wants_safe_defaults && knows_safe_defaults;
+    let release = ReleasePart { has_safe_defaults, ..release_part(params.release.as_ref()) };
     if params.rollback || params.is_redeploy {
         service_gates::check_runs_hook(release)?;
     }
@@ -193,7 +200,7 @@ pub fn update_command(
             warnings.extend(ended_backup_warnings(&before.spec, &target.spec));
             warnings.extend(route_logins::check_service(records, scope, &target.spec, Some(&before.spec))?);
         }
-        return Ok((rollback_command(before, params)?, warnings));
+        return Ok((rollback_command(before, params, release)?, warnings));
     }
     // An older client drops the `HostIP` of ports, so it is copied from the current spec.
     let restored = if params.knows_host_ip { None } else { with_host_ips(&params.document, &before.spec) };
@@ -213,6 +220,9 @@ pub fn update_command(
     warnings.extend(records.read(|state| unmatched_rules(state, scope, &spec, &params.deployed_with)));
     warnings.extend(records.read(|state| private_alias_warnings(state, scope, before.id, &spec)));
     let same_container = same_container_versions(before, &spec);
+    if has_safe_defaults && !same_container.contains(&before.version) {
+        warnings.extend(records.read(|state| site_gap_warning(state, before, &spec)));
+    }
     let update = UpdateService {
         service: before.id,
         change: ServiceChange::To(Box::new(spec)),
@@ -225,7 +235,11 @@ pub fn update_command(
     Ok((update, warnings))
 }
 
-fn rollback_command(before: &Service, params: &v1::UpdateServiceRequest) -> Result<UpdateService, Status> {
+fn rollback_command(
+    before: &Service,
+    params: &v1::UpdateServiceRequest,
+    release: ReleasePart,
+) -> Result<UpdateService, Status> {
     if params.is_redeploy {
         return Err(Status::invalid_argument("a rollback cannot be a redeploy"));
     }
@@ -236,7 +250,7 @@ fn rollback_command(before: &Service, params: &v1::UpdateServiceRequest) -> Resu
         if_revision: Some(params.if_revision.unwrap_or(before.revision)),
         same_container: Vec::new(),
         is_redeploy: false,
-        release: release_part(params.release.as_ref()),
+        release,
     })
 }
 

@@ -9,7 +9,14 @@ use tonic::Status;
 pub fn release_part(part: Option<&v1::ReleasePart>) -> ReleasePart {
     let number = part.map(|part| part.number).filter(|number| *number > 0);
     let v1::ReleasePart { is_rollback, skips_hook, queues_routes, .. } = part.copied().unwrap_or_default();
-    ReleasePart { number, is_rollback, holds_start: false, skips_hook, queues_routes }
+    ReleasePart {
+        number,
+        is_rollback,
+        holds_start: false,
+        skips_hook,
+        queues_routes,
+        has_safe_defaults: false,
+    }
 }
 
 /// For a request that is not a restart.

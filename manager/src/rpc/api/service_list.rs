@@ -10,7 +10,7 @@ use std::sync::Arc;
 use swarm_deployer::StackScope;
 use swarm_model::{HttpRoute, Purpose, Service, ServiceId, SlotResult, StoredSpec, is_step_job};
 use swarm_os::now_ms;
-use swarm_planner::{count_running, count_wanted, finished_slots};
+use swarm_planner::{Strategy, count_running, count_wanted, finished_slots};
 use swarm_proto::v1;
 use swarm_services::SpecView;
 use swarm_state::State;
@@ -143,6 +143,9 @@ fn to_message(state: &State, service: &Service, has_details: bool) -> v1::Servic
             cause: service.rollout_cause().map(v1::RolloutCause::from).unwrap_or_default().into(),
         }),
         is_good: service.is_good,
+        is_side_by_side: service.has_safe_defaults
+            && service.update.is_some()
+            && Strategy::of(state, service).is_side_by_side,
         job: job::to_message(state, service, has_details),
         is_scheduling_paused: state.is_scheduling_paused(),
         has_registry_login: spec.login.as_ref().is_some_and(|login| !login.0.is_empty()),

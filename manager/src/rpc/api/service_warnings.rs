@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use swarm_deployer::StackScope;
 use swarm_health::name_some;
 use swarm_model::{
-    ALLOW_FROM_LABEL, CONTAINER_OPTIONS_LEVEL, KEEP_CLIENT_IP_LABEL, MacvlanNetwork, NetworkLabels,
-    NodeState, PREFER_LOCAL_LABEL, PublishMode, ServiceId, StoredSpec, TENANT_LEVEL, UpdateOrder,
+    ALLOW_FROM_LABEL, CONTAINER_OPTIONS_LEVEL, Discovery, KEEP_CLIENT_IP_LABEL, MacvlanNetwork,
+    NetworkLabels, NodeState, PREFER_LOCAL_LABEL, PublishMode, Service, ServiceId, StoredSpec, TENANT_LEVEL,
+    UpdateOrder,
 };
-use swarm_planner::has_outdated_targets;
-use swarm_services::{TaskTemplate, replica_volume_warning};
+use swarm_planner::{has_outdated_targets, why_site_stops};
+use swarm_services::{TaskTemplate, health_check_calls, parse_stored, replica_volume_warning};
 use swarm_state::{NameChange, NameConflict, State};
 
 /// Reasons why the cluster starts no tasks, or leaves a node behind.
@@ -93,6 +94,7 @@ pub fn spec_warnings(spec: &StoredSpec) -> impl Iterator<Item = String> {
     let warnings = stop_first_warning(spec).into_iter().chain(replica_volume_warning(spec));
     warnings
         .chain(idle_label_warnings(spec))
+        .chain(own_name_warning(spec))
         .chain(macvlan_warnings(spec))
         .chain(published_port_warnings(spec))
 }
@@ -130,6 +132,26 @@ fn idle_label_warnings(spec: &StoredSpec) -> impl Iterator<Item = String> {
     idle.into_iter()
         .filter(|(is_idle, ..)| *is_idle)
         .map(|(_, label, why)| format!("label \"{label}\" has no effect: {why}"))
+}
+
+/// For an update that replaces the service's containers.
+pub fn site_gap_warning(state: &State, before: &Service, spec: &StoredSpec) -> Option<String> {
+    let reason = why_site_stops(state, before, spec, swarm_os::now_ms())
+        .filter(|_| stop_first_warning(spec).is_none())?;
+    Some(format!("its only task stops before the new one starts, because {reason}"))
+}
+
+/// Without a virtual IP, the name resolves to all tasks, which a program may need in order to find its peers.
+fn own_name_warning(spec: &StoredSpec) -> Option<String> {
+    if spec.discovery != Discovery::Tasks {
+        return None;
+    }
+    let container = parse_stored(spec).task.container;
+    let mut names = spec.networks.iter().flat_map(|network| &network.aliases).chain([&spec.name]);
+    let name = names.find(|name| health_check_calls(&container, name.as_str()))?;
+    Some(format!(
+        "with dnsrr, another task may answer a health check that calls \"{name}\"; call localhost instead"
+    ))
 }
 
 /// A warning if new tasks cannot start before old ones have stopped, although the service asks for that.

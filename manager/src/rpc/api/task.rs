@@ -6,18 +6,18 @@ use swarm_model::{
     AttemptEnd, FailedAttempt, FailureReason, NodeState, Service, SlotId, SlotResult, Task, TaskId,
     TaskState, TaskStatus,
 };
-use swarm_planner::{UnsuitableNodes, Waiting, finished_slots};
+use swarm_planner::{UnsuitableNodes, WaitCause, Waiting, finished_slots};
 use swarm_proto::v1;
 use swarm_state::State;
 
-/// A waiting task without a status message gets its message from `hold_reasons`.
-pub fn to_message(state: &State, task: &Task, hold_reasons: &BTreeMap<TaskId, String>) -> v1::Task {
+/// A waiting task without a status message gets its message from `waits`.
+pub fn to_message(state: &State, task: &Task, waits: &BTreeMap<TaskId, Waiting>) -> v1::Task {
+    let wait = waits.get(&task.id);
     let mut status = v1::TaskStatus::from(&task.status);
     if task.is_held && task.is_live() && status.message.is_empty() {
         let default_message = if status.is_prepared { "waiting for its turn to start" } else { "preparing" };
-        status.message = hold_reasons.get(&task.id).map_or(default_message, String::as_str).to_owned();
-    } else if let Some(reason) =
-        hold_reasons.get(&task.id).filter(|_| status.message.is_empty() || task.hands_over)
+        status.message = wait.map_or(default_message, |wait| &wait.reason).to_owned();
+    } else if let Some(Waiting { reason, .. }) = wait.filter(|_| status.message.is_empty() || task.hands_over)
     {
         status.message.clone_from(reason);
     }
@@ -53,6 +53,7 @@ pub fn to_message(state: &State, task: &Task, hold_reasons: &BTreeMap<TaskId, St
         is_node_down: is_node_down && !task.status.state.is_final(),
         step_of: step_owner(state, &task.service).map(|owner| owner.service.to_string()).unwrap_or_default(),
         is_canary: Some(state.service(&task.service).is_some_and(|service| service.is_current_canary(task))),
+        awaits_daemon: wait.is_some_and(|wait| wait.cause == WaitCause::Daemon),
         unsuitable_nodes: None,
     }
 }
@@ -122,7 +123,11 @@ pub fn waiting_task(service: &Service, waiting: Waiting) -> v1::Task {
         waiting.unsuitable;
     let nodes =
         v1::UnsuitableNodes { unavailable, resources, constraints, platform, host_port, max_replicas };
-    v1::Task { unsuitable_nodes: Some(nodes), ..task_without_record(service, waiting.slot, status) }
+    v1::Task {
+        unsuitable_nodes: Some(nodes),
+        awaits_daemon: waiting.cause == WaitCause::Daemon,
+        ..task_without_record(service, waiting.slot, status)
+    }
 }
 
 /// A task for each completed slot of a job whose own task is gone with its node. Docker's client counts tasks, not slots.

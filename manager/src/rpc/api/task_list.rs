@@ -129,8 +129,8 @@ fn select_services(
 /// The tasks of a service that cannot start yet.
 #[derive(Default)]
 struct WaitingTasks {
-    /// Those that have a record, each with the reason.
-    held: BTreeMap<TaskId, String>,
+    /// Those that have a record.
+    held: BTreeMap<TaskId, Waiting>,
     /// Those that have no record yet.
     pending: Vec<Waiting>,
 }
@@ -140,7 +140,7 @@ impl WaitingTasks {
         let mut tasks = Self::default();
         for entry in waiting(state, service, now_ms()) {
             if let Some(task) = entry.task {
-                tasks.held.insert(task, entry.reason);
+                tasks.held.insert(task, entry);
             } else {
                 tasks.pending.push(entry);
             }

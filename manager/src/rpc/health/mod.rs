@@ -8,6 +8,7 @@ mod firewalls;
 mod host_loss;
 mod probes;
 
+use super::unhealthy_releases::bad_releases;
 use crate::rpc::ManagerContext;
 use crate::rpc::unhealthy_services::unexplained_outages;
 use facts::{check_manager_count, facts};
@@ -21,7 +22,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use swarm_health::{
     Answers, ClusterCheck, ClusterFinding, ClusterReport, Finding, LastingFindings, LoginChecks, PASSING_MS,
-    merge, sort_findings,
+    lead_with_bad_releases, merge, sort_findings,
 };
 use swarm_model::NodeId;
 use swarm_os::now_ms;
@@ -113,6 +114,7 @@ impl ClusterHealth {
         passing.update(found, now_ms, |_| delay_ms);
         findings.extend(passing.listed().cloned());
         sort_findings(findings);
+        lead_with_bad_releases(findings, &ctx.replica.read(|state| bad_releases(state, now_ms)));
     }
 
     /// Rebuilds the list from the reports that nodes have sent on their own. Queries no node.

@@ -52,6 +52,7 @@ impl HostNetwork {
             labels: None,
             is_ipv6_disabled: false,
             route_target: None,
+            is_fallback: false,
         };
         let local = host.sandboxes.iter_mut().find(|local| local.id == sandbox).unwrap();
         local.interfaces.insert(endpoint.id, Arc::from("eth0"));

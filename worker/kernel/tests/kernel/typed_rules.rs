@@ -18,6 +18,7 @@ fn virtual_addresses(endpoints: &[u32]) -> Table {
         is_drained: false,
         is_absent: false,
         is_encrypted: false,
+        is_fallback: false,
     };
     let service = |(number, count): (u32, &u32)| VirtualService {
         ip: Ipv4Addr::from_bits(0x0a01_0001 + number),

@@ -36,7 +36,7 @@ use swarm_engine::info::EngineInfo;
 use swarm_engine::outline::ContainerOutline;
 use swarm_health::PausedTask;
 use swarm_model::{EndpointId, Engine, Platform, Resources, TaskId, TaskState, TaskStatus};
-use swarm_services::{EngineRun, TaskHistory, describe_host_access};
+use swarm_services::{EngineRun, LogDefaults, TaskHistory, describe_host_access};
 use tokio::sync::{Notify, Semaphore, watch};
 use volume_locks::VolumeLocks;
 
@@ -76,6 +76,8 @@ pub(crate) struct TaskBoard {
     pub(crate) files: Mutex<()>,
     /// Held while project files are fetched, unpacked or removed. So only one archive is in memory.
     pub(crate) project_files: Arc<tokio::sync::Mutex<()>>,
+    /// With the run of the engine that has them.
+    pub(crate) log_defaults: tokio::sync::Mutex<Option<(String, LogDefaults)>>,
 }
 
 /// The engine on which this node takes tasks, as the managers are told.
@@ -131,6 +133,7 @@ impl TaskBoard {
             images: Images::load(config.pulled_images_file()),
             files: Mutex::default(),
             project_files: Arc::default(),
+            log_defaults: tokio::sync::Mutex::default(),
         }
     }
 

@@ -1,13 +1,13 @@
 //! Chooses the next steps for a service that has failed to converge. Each line of a text becomes a `help:` line.
 
-use super::exit_loop::has_exited_early;
 use crate::render::gates::{awaits_hook, is_start_held};
 use crate::verbs::service::rollback::has_earlier_container;
 use crate::verbs::service::spec_of;
 use crate::verbs::service::stopping::Nodes;
-use swarm_model::{ImageRef, stack_name};
+use swarm_model::{ImageRef, TaskStatus, stack_name};
 use swarm_proto::v1::task_status::MissingData;
 use swarm_proto::v1::{self, FailureReason, RolloutCause, RolloutPhase, TaskState};
+use swarm_release::unexpected_exits;
 
 /// The next steps after a failed rollout.
 pub fn next_step(service: &v1::Service, tasks: &[v1::Task]) -> String {
@@ -48,6 +48,13 @@ pub fn next_step(service: &v1::Service, tasks: &[v1::Task]) -> String {
         }
         _ => step,
     }
+}
+
+/// True if a task of the current version restarts after an exit with 0, although it is not periodic.
+fn has_exited_early(service: &v1::Service, tasks: &[v1::Task]) -> bool {
+    let current = tasks.iter().filter(|task| task.wanted && task.version == service.version);
+    let mut statuses = current.filter_map(|task| task.status.clone()).map(TaskStatus::from);
+    !service.is_good && statuses.any(|status| !status.state.is_final() && unexpected_exits(&status) > 0)
 }
 
 /// The next steps after a failed hook. `command` is the start of a command for this cluster.

@@ -1,36 +1,33 @@
 //! Waits until services have converged, and prints their progress.
 
 mod baseline;
-mod exit_loop;
 pub mod help;
 mod hook;
 mod paused;
 mod status;
 
 use super::poll::through_outage;
-use super::stopping::{Nodes, grace_period, is_active, warn_unconfirmed};
+use super::stopping::{Nodes, is_active, warn_unconfirmed};
 use crate::client::Client;
 use crate::error::{CliError, exit, with_details};
 use crate::render::gates::{awaits_hook, failed_hook, promotable_since_ms, running_hook};
 use crate::stdio::{print, print_error, print_help, print_warnings, say};
 use crate::verbs::poller::Poller;
 use baseline::Baseline;
-use exit_loop::keeps_exiting;
 pub use help::undo_or_retry;
 use help::{after_failed_hook, for_missing_volume, next_step, promote_or_undo};
 pub use hook::HookOutput;
 pub use paused::has_paused_update;
-use status::{Status, hide_running_hook, on_down_nodes, status, task_warnings};
+use status::{Clock, Status, hide_running_hook, on_down_nodes, status, task_warnings};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use swarm_model::{FailureCause, StepFailure};
 use swarm_proto::v1::{self, RolloutCause, RolloutPhase};
 use tokio::time::Instant;
 
 pub const POLL_INTERVAL: Duration = Duration::from_millis(400);
 /// The wait fails after this long without progress. The cluster gives updates the same time.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(600);
-/// A missing volume does not return by itself, but a node needs a moment to notice an import.
-const MISSING_VOLUME_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub struct Watch<'c> {
     client: &'c Client,
@@ -46,7 +43,6 @@ pub struct Watch<'c> {
     hooks: BTreeMap<String, HookOutput>,
     /// The cause that is assumed for a rollback if the manager is too old to send one.
     rollback_cause: RolloutCause,
-    started: Instant,
     is_quiet: bool,
 }
 
@@ -73,7 +69,6 @@ impl<'c> Watch<'c> {
             expected_hooks: BTreeSet::new(),
             hooks: BTreeMap::new(),
             rollback_cause: RolloutCause::TaskFailed,
-            started: Instant::now(),
             is_quiet: false,
         })
     }
@@ -112,7 +107,9 @@ impl<'c> Watch<'c> {
         if self.failed.contains(name) {
             return Ok(());
         }
-        let mut poller = Poller::every(POLL_INTERVAL);
+        let poller = Poller::every(POLL_INTERVAL);
+        let began = Instant::now();
+        let mut clock = Clock::default();
         loop {
             let (mut service, mut tasks) = self.fetch(name).await?;
             let prints_hook = self.print_hook(&service).await?;
@@ -125,7 +122,8 @@ impl<'c> Watch<'c> {
             before.hide_earlier_results(&mut service, &mut tasks);
             assume_cause(&mut service, self.rollback_cause);
             let is_still_paused = before.scaled_while_paused(&service).is_some();
-            match status(&service, &tasks, &self.nodes, before) {
+            clock.waited_ms = began.elapsed().as_millis().try_into().unwrap_or(u64::MAX);
+            match status(&service, &tasks, &self.nodes, before, &mut clock) {
                 Status::Converged(text) => {
                     self.print_if_changed(name, text)?;
                     self.warn(&service, &tasks, is_still_paused);
@@ -136,15 +134,10 @@ impl<'c> Watch<'c> {
                     self.print_if_changed(name, text.to_owned())?;
                     return Ok(());
                 }
-                Status::Failed(reason) => {
-                    break self.fail(name, &reason, next_step(&service, &tasks));
-                }
-                Status::HookFailed { error, details } => {
-                    break self.fail_hook(&service, &error, &details);
-                }
+                Status::Failed(failure) => break self.fail(&service, &tasks, &failure),
                 // The managers enforce the timeout of a step.
                 Status::Waiting(text) if step.is_some() => {
-                    poller.note_progress();
+                    clock = Clock::default();
                     if running_hook(&service).is_none() {
                         // A step that is newer than the service's last change has begun since the service was read.
                         if step.is_some_and(|step| step.version < service.revision) {
@@ -154,24 +147,7 @@ impl<'c> Watch<'c> {
                         self.print_if_changed(name, text)?;
                     }
                 }
-                Status::Waiting(_) if keeps_exiting(&service, &tasks, self.started.elapsed()) => {
-                    let reason = "its containers keep exiting with code 0 and restarting";
-                    break self.fail(name, reason, next_step(&service, &tasks));
-                }
-                Status::Waiting(text) => {
-                    if self.print_if_changed(name, text.clone())? {
-                        poller.note_progress();
-                    }
-                    if poller.waited() > MISSING_VOLUME_TIMEOUT
-                        && let Some(help) = for_missing_volume(&tasks, &self.nodes)
-                    {
-                        break self.fail(name, &text, help);
-                    }
-                    let timeout = STALL_TIMEOUT + grace_period(&service);
-                    if let Some(reason) = poller.stall_reason(timeout, &text) {
-                        break self.fail(name, &reason, next_step(&service, &tasks));
-                    }
-                }
+                Status::Waiting(text) => self.print_if_changed(name, text)?,
             }
             self.print_other_hooks(name).await?;
             poller.pause().await;
@@ -242,29 +218,37 @@ impl<'c> Watch<'c> {
         }
     }
 
-    fn fail_hook(&mut self, service: &v1::Service, error: &str, details: &str) {
-        let has_last_lines = self.hooks.get(&service.name).is_some_and(|output| output.has_last_lines);
-        let reason = if has_last_lines { error.to_owned() } else { with_details(error, details) };
-        let help = after_failed_hook(service, self.client.command());
-        self.fail(&service.name, &reason, help);
-    }
-
-    fn fail(&mut self, name: &str, reason: &str, help: String) {
+    fn fail(
+        &mut self,
+        service: &v1::Service,
+        tasks: &[v1::Task],
+        StepFailure { cause, error, details }: &StepFailure,
+    ) {
+        let name = &service.name;
+        let help = match cause {
+            FailureCause::HookFailed => Some(after_failed_hook(service, self.client.command())),
+            FailureCause::MissingVolume => for_missing_volume(tasks, &self.nodes),
+            _ => None,
+        };
+        let is_shown = *cause == FailureCause::HookFailed
+            && self.hooks.get(name).is_some_and(|output| output.has_last_lines);
+        let reason = if is_shown { error.clone() } else { with_details(error, details) };
+        let help = help.unwrap_or_else(|| next_step(service, tasks));
         print_error(&CliError::Failed(format!("service \"{name}\": {reason}")).with_help(help));
-        self.failed.insert(name.to_owned());
+        self.failed.insert(name.clone());
     }
 
-    /// Prints the text if it differs from the last one for this service. Returns true if it was printed.
-    fn print_if_changed(&mut self, name: &str, text: String) -> Result<bool, CliError> {
+    /// Prints the text if it differs from the last one for this service.
+    fn print_if_changed(&mut self, name: &str, text: String) -> Result<(), CliError> {
         if self.last_printed.get(name) == Some(&text) {
-            return Ok(false);
+            return Ok(());
         }
         if !self.is_quiet {
             let width = self.before.keys().map(String::len).max().unwrap_or_default();
             print(&format!("{name:width$}   {text}\n"))?;
         }
         self.last_printed.insert(name.to_owned(), text);
-        Ok(true)
+        Ok(())
     }
 }
 

@@ -1,10 +1,10 @@
 //! Decides whether a service that was scaled during a paused update, or while canaries wait, has its new slots. They run the last
 //! stable version, and the tasks of a failed update may never run, so the service's version says nothing about them.
 
-use super::status::{Status, failure_reason, is_between_runs, is_retried_failure, will_not_run};
-use crate::verbs::service::stopping::Nodes;
-use std::collections::BTreeSet;
-use swarm_proto::v1::{self, RolloutPhase, TaskState};
+use std::collections::{BTreeMap, BTreeSet};
+use swarm_model::TaskState;
+use swarm_proto::v1::{self, RolloutPhase};
+use swarm_release::{ServiceFacts, TaskFacts};
 
 /// True if the service's update has failed and is paused. A version that has since become stable does not count.
 pub fn has_paused_update(service: &v1::Service) -> bool {
@@ -24,29 +24,35 @@ impl PausedSlots {
         Self { replicas: service.wanted, slots }
     }
 
-    pub fn status(&self, service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) -> Status {
-        let (mut running, mut added, mut delay) = (BTreeSet::new(), BTreeSet::new(), String::new());
-        for task in tasks.iter().filter(|task| task.wanted) {
-            let Some(status) = &task.status else { continue };
-            if status.state() == TaskState::Running {
-                running.insert(task.slot);
-            }
-            if self.slots.contains(&task.slot) {
-                continue;
-            }
-            if matches!(status.state(), TaskState::Running | TaskState::Complete) || is_between_runs(status) {
-                added.insert(task.slot);
-            } else if will_not_run(service, status) && !is_retried_failure(service, status) {
-                let host = nodes.hostname(&task.node);
-                return Status::Failed(format!("task failed on {host}: {}", failure_reason(status)));
-            } else if !status.message.is_empty() {
-                delay = format!(": {}", failure_reason(status));
+    /// The service as if it had no update, and one task in each slot. Only the added slots have anything to prove.
+    pub fn facts_of_added(&self, facts: ServiceFacts) -> ServiceFacts {
+        let (wanted, stopping): (Vec<_>, Vec<_>) = facts.tasks.into_iter().partition(|task| task.wanted);
+        let mut by_slot: BTreeMap<u32, TaskFacts> = BTreeMap::new();
+        for task in wanted {
+            let has_running_task =
+                by_slot.get(&task.slot).is_some_and(|known| known.status.state == TaskState::Running);
+            if !has_running_task {
+                by_slot.insert(task.slot, TaskFacts { is_current: true, ..task });
             }
         }
-        let text = format!("{} of {} running", running.len(), service.wanted);
-        match added.len() >= service.wanted.saturating_sub(self.replicas) as usize {
-            true => Status::Converged(text),
-            false => Status::Waiting(format!("{text}{delay}")),
+        let (earlier, added): (Vec<_>, Vec<_>) =
+            by_slot.into_values().partition(|task| self.slots.contains(&task.slot));
+        let is_up = |task: &TaskFacts| {
+            matches!(task.status.state, TaskState::Running | TaskState::Complete) || task.status.is_periodic()
+        };
+        let has_failed = |task: &&TaskFacts| task.status.state == TaskState::Failed;
+        let has_added_all = added.iter().filter(|task| is_up(task)).count()
+            >= facts.wanted.saturating_sub(self.replicas as usize);
+        let earlier = earlier.into_iter().map(|task| TaskFacts { is_current: is_up(&task), ..task });
+        ServiceFacts {
+            is_good: has_added_all,
+            may_lack_tasks: true,
+            wanted: facts.wanted,
+            given_up: added.iter().filter(has_failed).count().min(facts.given_up),
+            obstacle: facts.obstacle,
+            awaits_daemon: facts.awaits_daemon,
+            tasks: earlier.chain(added).chain(stopping).collect(),
+            ..ServiceFacts::default()
         }
     }
 }

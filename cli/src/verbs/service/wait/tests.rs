@@ -8,8 +8,15 @@ fn service() -> v1::Service {
 
 fn task(state: TaskState, failures: u32) -> v1::Task {
     let message = if failures > 0 { "task: non-zero exit (3)" } else { "" };
+    let end = v1::AttemptEnd {
+        failure: v1::FailureReason::ExitCode.into(),
+        message: message.into(),
+        ..Default::default()
+    };
     let status = v1::TaskStatus {
         message: message.into(),
+        last_attempt: (failures > 0).then_some(end),
+        exit_code: (failures > 0).then_some(3),
         failures,
         output: "no licence".into(),
         ..Default::default()
@@ -23,7 +30,12 @@ fn task(state: TaskState, failures: u32) -> v1::Task {
 }
 
 fn of(service: &v1::Service, tasks: &[v1::Task]) -> Status {
-    status(service, tasks, &nodes(v1::NodeState::Ready), &Baseline::default())
+    status(service, tasks, &nodes(v1::NodeState::Ready), &Baseline::default(), &mut Clock::default())
+}
+
+fn failure(status: Status) -> StepFailure {
+    let Status::Failed(failure) = status else { panic!("{status:?}") };
+    failure
 }
 
 #[test]
@@ -63,7 +75,7 @@ fn scaling_to_zero_ends_only_when_the_container_has_exited() {
     let (service, before) = (v1::Service { wanted: 0, ..service() }, Baseline::new(&service(), Vec::new()));
     let with = |wanted, state, node| {
         let task = v1::Task { slot: 1, wanted, ..task(state, 0) };
-        status(&service, &[task], &nodes(node), &before)
+        status(&service, &[task], &nodes(node), &before, &mut Clock::default())
     };
     let stopping = Status::Waiting("0 of 0 running, 1 stopping".into());
     assert_eq!(with(true, TaskState::Starting, v1::NodeState::Ready), stopping);
@@ -73,10 +85,7 @@ fn scaling_to_zero_ends_only_when_the_container_has_exited() {
         Status::Converged("0 of 0 running".into())
     );
     let lost = with(false, TaskState::Running, v1::NodeState::Down);
-    assert!(
-        matches!(&lost, Status::Failed(text) if text.starts_with("1 container on h1 may still")),
-        "{lost:?}"
-    );
+    assert!(failure(lost).error.starts_with("1 container on h1 may still"));
 }
 
 #[test]
@@ -103,8 +112,8 @@ fn job_is_known_by_its_mode() {
 #[test]
 fn failure_names_the_node_and_the_last_log_lines() {
     let failing = [task(TaskState::Starting, MAX_FAILURES)];
-    let expected = "task failed on h1: task: non-zero exit (3); its output: no licence";
-    assert_eq!(of(&service(), &failing), Status::Failed(expected.into()));
+    let StepFailure { error, details, .. } = failure(of(&service(), &failing));
+    assert_eq!([error, details], ["task failed on h1: task: non-zero exit (3)", "no licence"]);
     let first = of(&service(), &[task(TaskState::Starting, 1)]);
     assert_eq!(
         first,
@@ -124,7 +133,7 @@ fn rollout_is_judged_by_its_phase_and_cause() {
         let message = "run the migration manually".to_owned();
         let update =
             v1::ServiceUpdate { state: phase.into(), cause: cause.into(), message, ..Default::default() };
-        let status = of(&v1::Service { update: Some(update), ..service() }, &[]);
+        let status = of(&v1::Service { update: Some(update), is_good, ..service() }, &[]);
         assert!(
             matches!((&status, is_good), (Status::Converged(_), true) | (Status::Failed(_), false)),
             "{phase:?} {cause:?}: {status:?}"
@@ -185,12 +194,12 @@ fn scaling_during_a_paused_update_waits_only_for_its_own_slots() {
         let (mut service, mut tasks) =
             (v1::Service { wanted, ..paused.clone() }, [old.as_slice(), added].concat());
         before.hide_earlier_results(&mut service, &mut tasks);
-        status(&service, &tasks, &nodes(v1::NodeState::Ready), &before)
+        status(&service, &tasks, &nodes(v1::NodeState::Ready), &before, &mut Clock::default())
     };
     assert_eq!(scaled(3, &[]), Status::Waiting("1 of 3 running".into()));
     assert_eq!(scaled(3, &[stable(3, TaskState::Running, 0)]), Status::Converged("2 of 3 running".into()));
     let failed = scaled(3, &[stable(3, TaskState::Starting, MAX_FAILURES)]);
-    assert!(matches!(&failed, Status::Failed(text) if text.starts_with("task failed")), "{failed:?}");
+    assert!(failure(failed).error.starts_with("task failed"));
     assert_eq!(scaled(1, &[]), Status::Waiting("1 of 1 running, 1 stopping".into()));
 }
 
@@ -214,14 +223,14 @@ fn rollout_that_pauses_between_two_steps_fails_the_wait() {
     update.set_state(RolloutPhase::Paused);
     let mut service = v1::Service { update: Some(update), ..with_hook(7, v1::HookState::Running, true) };
     hide_running_hook(&mut service);
-    assert_eq!(of(&service, &[]), Status::Failed("no suitable node".into()));
+    assert_eq!(failure(of(&service, &[])).error, "no suitable node");
 }
 
 #[test]
 fn failed_hook_fails_a_new_service_and_one_that_was_rolled_back() {
     for is_current in [true, false] {
         let service = with_hook(7, v1::HookState::Failed, is_current);
-        assert!(matches!(of(&service, &[]), Status::HookFailed { .. }));
+        assert_eq!(failure(of(&service, &[])).cause, FailureCause::HookFailed);
         assert_eq!(after_failed_hook(&service, "swarmctl").contains("--force"), is_current);
     }
 }
@@ -230,8 +239,10 @@ fn failed_hook_fails_a_new_service_and_one_that_was_rolled_back() {
 fn earlier_hook_failure_counts_only_if_it_is_not_retried() {
     let failed = with_hook(7, v1::HookState::Failed, true);
     let before = Baseline::new(&failed, Vec::new());
-    let after = |service: &v1::Service| status(service, &[], &nodes(v1::NodeState::Ready), &before);
-    assert!(matches!(after(&failed), Status::HookFailed { error, .. } if error.contains("not retried")));
+    let after = |service: &v1::Service| {
+        status(service, &[], &nodes(v1::NodeState::Ready), &before, &mut Clock::default())
+    };
+    assert!(failure(after(&failed)).error.contains("not retried"));
     assert!(matches!(after(&with_hook(7, v1::HookState::Failed, false)), Status::Waiting(_)));
     assert!(matches!(after(&v1::Service { wanted: 0, ..failed.clone() }), Status::Converged(_)));
     assert!(before.new_hook(&failed).is_none());
@@ -246,7 +257,13 @@ fn stable_canaries_converge_once_added_slots_run() {
     let tasks = [1, 2, 3].map(|slot| v1::Task { slot, ..task(TaskState::Running, 0) });
     let before = Baseline::new(&waiting, tasks[..2].to_vec());
     let after = |wanted, tasks: &[v1::Task]| {
-        status(&v1::Service { wanted, ..waiting.clone() }, tasks, &nodes(v1::NodeState::Ready), &before)
+        status(
+            &v1::Service { wanted, ..waiting.clone() },
+            tasks,
+            &nodes(v1::NodeState::Ready),
+            &before,
+            &mut Clock::default(),
+        )
     };
     assert_eq!(after(2, &tasks[..2]), Status::Converged("1 of 2 updated, waiting for promotion".into()));
     assert_eq!(after(3, &tasks[..2]), Status::Waiting("2 of 3 running".into()));
@@ -258,6 +275,28 @@ fn exited(number: u32, is_periodic: bool) -> v1::Task {
     task.status.as_mut().unwrap().last_attempt =
         Some(v1::AttemptEnd { number, is_periodic, ..Default::default() });
     task
+}
+
+/// True if the wait ends because of the exits when nothing has changed for this long.
+fn keeps_exiting(service: &v1::Service, tasks: &[v1::Task], waited: Duration) -> bool {
+    let status = after(service, tasks, waited);
+    matches!(status, Status::Failed(failure) if failure.cause == FailureCause::KeepsExiting)
+}
+
+fn after(service: &v1::Service, tasks: &[v1::Task], waited: Duration) -> Status {
+    let mut clock = Clock::default();
+    let nodes = nodes(v1::NodeState::Ready);
+    status(service, tasks, &nodes, &Baseline::default(), &mut clock);
+    clock.waited_ms = waited.as_millis().try_into().unwrap();
+    status(service, tasks, &nodes, &Baseline::default(), &mut clock)
+}
+
+#[test]
+fn wait_for_a_daemon_has_no_limit() {
+    for awaits_daemon in [true, false] {
+        let pending = v1::Task { awaits_daemon, ..task(TaskState::Pending, 0) };
+        assert_eq!(matches!(after(&service(), &[pending], STALL_TIMEOUT), Status::Waiting(_)), awaits_daemon);
+    }
 }
 
 #[test]

@@ -203,7 +203,7 @@ impl<'d> Driver<'d> {
                 Action::Mark(index, state) => self.mark(index, state),
                 Action::RollBack(index, failed) => self.roll_back(index, failed).await?,
                 Action::HandBack(..) => {
-                    return Err(CliError::Failed("only a leader can reverse a handover".into()));
+                    return Err(CliError::Failed("only a leader can reverse a transfer".into()));
                 }
             }
         }

@@ -122,6 +122,7 @@ impl<'d> Requests<'d> {
                     rollback: false,
                     release: self.release_of(step),
                     deployed_with: self.deployed_with(spec),
+                    wants_safe_defaults: true,
                 })
             }
             Action::KeepService => return Ok(None),

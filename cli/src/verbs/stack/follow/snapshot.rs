@@ -2,15 +2,13 @@
 
 use crate::client::Client;
 use crate::error::CliError;
-use crate::render::gates::{awaits_hook, awaits_promotion, last_hook, promotable_since_ms};
 use crate::stdio::say;
-use crate::verbs::service::spec_of;
+use crate::verbs::service::facts::{service_facts, task_facts};
 use crate::verbs::service::stopping::{Leftovers, Nodes, is_active};
 use crate::verbs::stack::cluster::stack_of;
 use std::collections::BTreeMap;
-use swarm_model::{HookFailure, HookState};
 use swarm_proto::v1;
-use swarm_release::{HookFacts, ServiceFacts, StackFacts, TaskFacts};
+use swarm_release::{ServiceFacts, StackFacts};
 
 pub struct Snapshot {
     /// By name.
@@ -81,68 +79,17 @@ impl Snapshot {
             facts.services.insert(name.clone(), self.service_facts(service));
         }
         for task in &self.leftovers {
-            facts.leftovers.entry(task.service_name.clone()).or_default().push(self.task_facts(task, None));
+            facts.leftovers.entry(task.service_name.clone()).or_default().push(task_facts(
+                task,
+                None,
+                &self.nodes,
+            ));
         }
         facts
     }
 
     pub fn service_facts(&self, service: &v1::Service) -> ServiceFacts {
-        let spec = spec_of(service).unwrap_or_default();
-        let (pending, placed): (Vec<_>, Vec<_>) =
-            self.tasks_of(service).iter().partition(|task| is_pending(task));
-        let mut reasons = pending.iter().flat_map(|task| &task.status).map(|status| &status.message);
-        ServiceFacts {
-            is_job: spec.mode.is_job(),
-            is_scheduled: service.schedule().is_some(),
-            next_run_ms: service.schedule().map_or(0, |schedule| schedule.next_ms),
-            is_good: service.is_good,
-            update: service.update.as_ref().and_then(v1::ServiceUpdate::to_model),
-            wanted: service.wanted as usize,
-            completed: service.completed as usize,
-            given_up: service.given_up.map_or_else(|| self.failed_tasks(service), |slots| slots as usize),
-            max_attempts: spec.task.restart_policy.max_attempts,
-            awaits_hook: awaits_hook(service),
-            hook: last_hook(service).map(hook_facts),
-            is_step_running: self.running_step(service).is_some(),
-            awaits_promotion: awaits_promotion(service),
-            is_promotable: promotable_since_ms(service).is_some(),
-            obstacle: reasons.find(|reason| !reason.is_empty()).cloned(),
-            tasks: placed.iter().map(|task| self.task_facts(task, Some(service.version))).collect(),
-            ..ServiceFacts::default()
-        }
+        let is_step_running = self.running_step(service).is_some();
+        ServiceFacts { is_step_running, ..service_facts(service, self.tasks_of(service), &self.nodes) }
     }
-
-    /// Managers that do not count the slots which have given up leave their tasks wanted.
-    fn failed_tasks(&self, service: &v1::Service) -> usize {
-        let current =
-            self.tasks_of(service).iter().filter(|task| task.wanted && task.version == service.version);
-        current.flat_map(|task| &task.status).filter(|status| status.state() == v1::TaskState::Failed).count()
-    }
-
-    fn task_facts(&self, task: &v1::Task, current_version: Option<u64>) -> TaskFacts {
-        TaskFacts {
-            hostname: self.nodes.hostname(&task.node),
-            is_reachable: self.nodes.can_report(&task.node),
-            is_current: current_version == Some(task.version),
-            slot: task.slot,
-            wanted: task.wanted,
-            status: task.status.clone().unwrap_or_default().into(),
-        }
-    }
-}
-
-fn is_pending(task: &v1::Task) -> bool {
-    task.status.as_ref().is_none_or(|status| status.state() == v1::TaskState::Pending)
-}
-
-fn hook_facts(hook: &v1::Hook) -> HookFacts {
-    let state = match hook.state() {
-        v1::HookState::Running => HookState::Running,
-        v1::HookState::Succeeded => HookState::Succeeded,
-        v1::HookState::Failed => {
-            HookState::Failed(HookFailure { error: hook.error.clone(), details: hook.details.clone() })
-        }
-        v1::HookState::Unspecified => HookState::Superseded,
-    };
-    HookFacts { is_current: hook.is_current, state, begun: hook.jobs.len(), steps: hook.steps }
 }

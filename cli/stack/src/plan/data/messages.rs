@@ -13,11 +13,11 @@ pub fn conflicts(changes: &DataChanges, stack: &Stack, deployed: &Deployed) -> V
     if !hidden.is_empty() {
         return hidden;
     }
-    handovers(changes).filter_map(|(writer, other)| conflict(writer, other, stack, deployed)).collect()
+    transfers(changes).filter_map(|(writer, other)| conflict(writer, other, stack, deployed)).collect()
 }
 
 pub fn warnings(changes: &DataChanges, stack: &Stack, deployed: &Deployed) -> Vec<Problem> {
-    let inactive = handovers(changes).filter(|(_, other)| other.kind == PredecessorKind::Inactive);
+    let inactive = transfers(changes).filter(|(_, other)| other.kind == PredecessorKind::Inactive);
     let shared = inactive.map(|(writer, other)| shared_with_inactive(writer, &other.service, stack));
     shared.chain(changes.left_behind.iter().map(|left| left_behind(left, stack, deployed))).collect()
 }
@@ -31,7 +31,7 @@ pub fn cycle(NewWriter { service, storage, .. }: &NewWriter, holder: &str, stack
     Problem::new(position(stack, service), text)
 }
 
-fn handovers(changes: &DataChanges) -> impl Iterator<Item = (&NewWriter, &Predecessor)> {
+fn transfers(changes: &DataChanges) -> impl Iterator<Item = (&NewWriter, &Predecessor)> {
     changes.new_writers.iter().flat_map(|writer| writer.predecessors.iter().map(move |other| (writer, other)))
 }
 

@@ -113,8 +113,8 @@ impl World {
             (Reply::Done, _) => "nothing to deploy",
             (Reply::Refused(Refusal::NewerRelease { .. }), _) => "older deploy rejected",
             (Reply::Refused(Refusal::PlanOutdated(_)), _) => "outdated plan rejected",
-            (Reply::Refused(Refusal::OpenMove { .. }), _) if client.commit.release.restores.is_none() => {
-                "deploy rejected during a move"
+            (Reply::Refused(Refusal::OpenTransfer { .. }), _) if client.commit.release.restores.is_none() => {
+                "deploy rejected during a transfer"
             }
             _ => return Err(format!("a commit gets {reply:?}")),
         };

@@ -47,6 +47,7 @@ impl World {
             has_host_port: PROXIES.contains(&name),
             steps: Vec::from_iter(has_hook.then_some(Behavior::Finishes)),
             canaries: u32::from(kind == Kind::Web && self.percent(45)),
+            is_plain_site: false,
         }
     }
 

@@ -1,4 +1,4 @@
-//! Keeps what the steps of a handover replace, and reverses them when the leader finds that it has failed.
+//! Keeps what the steps of a transfer replace, and reverses them when the leader finds that it has failed.
 
 use super::advance::{Target, put, restore};
 use super::commit::stable_version;
@@ -12,12 +12,12 @@ use swarm_model::{
     StepState, Undo,
 };
 
-/// The steps of the release, if the target belongs to a service of a handover.
+/// The steps of the release, if the target belongs to a service of a transfer.
 fn steps_around<'s>(state: &'s State, target: &Target<'_>) -> Option<&'s [ReleaseStep]> {
     let steps = &state.history(target.stack)?.running()?.1.steps;
     steps
         .iter()
-        .flat_map(|step| step.handover(steps))
+        .flat_map(|step| step.transfer(steps))
         .any(|name| target.step.is_of_service(name))
         .then_some(steps)
 }
@@ -30,7 +30,7 @@ fn preparation(steps: &[ReleaseStep], target: &Target<'_>) -> Option<usize> {
 
 /// Call this before a step is taken. It changes only the stage.
 pub fn keep_replaced(step: &mut Step<'_>, target: &Target<'_>) -> Option<()> {
-    // An inherited handover has its record already.
+    // An inherited transfer has its record already.
     let steps = steps_around(step.state, target).filter(|_| target.step.handback == Handback::Needless)?;
     let replaced = match preparation(steps, target) {
         Some(index) => step.state.stage(&target.stage)?.replaced.get(&index)?.clone(),

@@ -1,9 +1,9 @@
-//! Passes an unfinished handover on to the release that supersedes it, so that the former holder still returns if the fix fails too.
+//! Passes an unfinished transfer on to the release that supersedes it, so that the former holder still returns if the fix fails too.
 //!
 //! The new plan cannot know of it, because the holder has let go already. Its steps are put before those of the new release, as done.
 
 use super::commit::stable_version;
-use crate::open_moves::OpenMove;
+use crate::open_transfers::OpenTransfer;
 use crate::{Refusal, Replaced, Stage, StagedStep, State};
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -25,24 +25,24 @@ pub fn inherit(
     let old = OldRelease { steps: &open.steps, replaced: &old_stage.replaced };
     for taker in open.steps.iter().filter(|step| state.is_taking_over(&history.stack, step)) {
         if old.is_sole_taker(taker)
-            && let Some(heir) = heir_of(taker, &taker.handover(old.steps), steps)
+            && let Some(heir) = heir_of(taker, &taker.transfer(old.steps), steps)
         {
             old.pass_on(taker, heir, steps, stage);
         }
     }
-    let mut lost = state.open_moves(&history.stack);
+    let mut lost = state.open_transfers(&history.stack);
     lost.retain(|open| {
         !(is_inherited(open, stage) || is_reverted(state, open, stage) || is_made_final(open, steps))
     });
     lost.first().map_or(Ok(()), |open| Err(open.refusal()))
 }
 
-fn is_inherited(open: &OpenMove<'_>, stage: &Stage) -> bool {
+fn is_inherited(open: &OpenTransfer<'_>, stage: &Stage) -> bool {
     stage.replaced.values().any(|replaced| replaced.version.spec.name == open.holder.name)
 }
 
 /// True if the new release itself gives the holder back what it had, and need not wait for the taker's version to start.
-fn is_reverted(state: &State, open: &OpenMove<'_>, stage: &Stage) -> bool {
+fn is_reverted(state: &State, open: &OpenTransfer<'_>, stage: &Stage) -> bool {
     let taker = state.service_of_stack(&stage.stack, &open.taker.name);
     let mut specs = stage.steps.iter().filter_map(|staged| staged.spec());
     let first = specs.find(|spec| spec.name.as_str() == open.taker.name);
@@ -60,14 +60,9 @@ fn keeps_unproven_program(service: &Service, spec: &StoredSpec) -> bool {
 }
 
 /// True if the taker may have opened the data, and no longer asks for a rollback.
-fn is_made_final(open: &OpenMove<'_>, steps: &[ReleaseStep]) -> bool {
+fn is_made_final(open: &OpenTransfer<'_>, steps: &[ReleaseStep]) -> bool {
     let heir = steps.iter().rfind(|step| step.is_of_service(&open.taker.name));
-    has_opened_data(open.taker)
-        && heir.is_some_and(|heir| !heir.is_removal() && heir.rollback != GroupRollback::Asks)
-}
-
-fn has_opened_data(taker: &ReleaseStep) -> bool {
-    taker.takes_data() && taker.handback != Handback::Needless
+    heir.is_some_and(|heir| !heir.is_removal() && !open.taker.may_data_return(heir.rollback))
 }
 
 /// The position of the taker's new step, or that of the service which replaces it in turn. `None` if the new release has other plans.
@@ -81,12 +76,12 @@ fn heir_of(taker: &ReleaseStep, members: &[&str], steps: &[ReleaseStep]) -> Opti
     let heir = steps.get(position)?;
     let is_member = |name: &str| members.contains(&name);
     let others = steps.iter().filter(|step| !(is_replaced && step.name == heir.name));
-    let is_replanned = others.flat_map(|step| step.handover(steps)).any(is_member)
+    let is_replanned = others.flat_map(|step| step.transfer(steps)).any(is_member)
         || steps.iter().any(|step| {
             is_member(&step.name) && step.name != taker.name && (step.is_removal() || step.name == heir.name)
         });
     // A taker that is to be replaced keeps writing if its removal is skipped.
-    let may_return = !has_opened_data(taker) || (heir.rollback == GroupRollback::Asks && !is_replaced);
+    let may_return = taker.may_data_return(if is_replaced { GroupRollback::Never } else { heir.rollback });
     (!is_replanned && may_return && heir.state != StepState::Unchanged).then_some(position)
 }
 
@@ -99,8 +94,8 @@ impl OldRelease<'_> {
     /// The steps of several takers can only be reversed in their order, which the new release does not keep.
     fn is_sole_taker(&self, taker: &ReleaseStep) -> bool {
         let others = self.steps.iter().filter(|step| step.name != taker.name);
-        let members = taker.handover(self.steps);
-        others.flat_map(|step| step.handover(self.steps)).all(|name| !members.contains(&name))
+        let members = taker.transfer(self.steps);
+        others.flat_map(|step| step.transfer(self.steps)).all(|name| !members.contains(&name))
     }
 
     fn reversible(&self) -> impl Iterator<Item = (&ReleaseStep, Option<&Replaced>)> {

@@ -1,7 +1,7 @@
 //! Rules for other commands that change a service while a release involves it.
 //!
 //! Scaling, restarts and new secret data go along with the release. A rollback of its change fails it. Any other change is newer than the
-//! release, and supersedes it. So does stopping a service that the release has yet to prove. While a move is half done, what would supersede
+//! release, and supersedes it. So does stopping a service that the release has yet to prove. While a transfer is half done, what would supersede
 //! the release is rejected.
 
 use super::open_run;
@@ -97,14 +97,14 @@ fn keep_scaling(state: &mut State, stage: RequestId, service: &Service) {
     }
 }
 
-/// A kept service counts too, so that no release keeps creating services after `stack rm`. It does not interrupt a handover.
+/// A kept service counts too, so that no release keeps creating services after `stack rm`. It does not interrupt a transfer.
 pub fn note_removal(step: &mut Step<'_>, service: &Service) {
     let index = step.index;
     let name = service.spec.name.as_str();
     let stack = service.stack.as_deref().filter(|_| !step.is_of_release);
-    let has_open_move = stack.is_some_and(|stack| !step.state.open_moves(stack).is_empty());
+    let has_open_transfer = stack.is_some_and(|stack| !step.state.open_transfers(stack).is_empty());
     let Some((run, result)) = stack.and_then(|stack| open_run(step, stack)) else { return };
-    if (has_open_move || handover(run).is_some()) && !run.involves(name) {
+    if (has_open_transfer || transfer(run).is_some()) && !run.involves(name) {
         return;
     }
     let Some(own) = run.steps.iter_mut().rfind(|own| own.is_of_service(name)) else { return };
@@ -118,7 +118,7 @@ pub fn note_removal(step: &mut Step<'_>, service: &Service) {
 }
 
 /// The step of a service whose containers are making way for its replacement, or the other way round.
-fn handover(run: &ReleaseRun) -> Option<&ReleaseStep> {
+fn transfer(run: &ReleaseRun) -> Option<&ReleaseStep> {
     let is_leaving = |step: &ReleaseStep| {
         step.kind == StepKind::Remove && step.is_removal() && step.state == StepState::Running
     };
@@ -131,22 +131,22 @@ fn handover(run: &ReleaseRun) -> Option<&ReleaseStep> {
     run.steps.iter().find(|step| is_leaving(step) || is_returning(step))
 }
 
-/// Rejects a change that would supersede a release in the middle of a handover.
+/// Rejects a change that would supersede a release in the middle of a transfer.
 pub fn check_change(step: &Step<'_>, before: &Service, spec: &StoredSpec) -> Result<(), Refusal> {
     let open = step.state.release_involving(before).filter(|_| !step.is_of_release);
     let Some((release, run)) = open.filter(|(_, run)| supersedes(run, before, spec)) else { return Ok(()) };
-    step.state.check_no_open_move(before.stack.as_deref().unwrap_or_default())?;
-    let Some(removal) = handover(run) else { return Ok(()) };
+    step.state.check_no_open_transfer(before.stack.as_deref().unwrap_or_default())?;
+    let Some(removal) = transfer(run) else { return Ok(()) };
     Err(Refusal::Invalid(format!(
         "release {} is replacing service \"{}\"; try again when its containers have exited, or roll the stack back",
         release.number, removal.name
     )))
 }
 
-/// A rollback of the release's own change fails the release, which then reverses its moves.
+/// A rollback of the release's own change fails the release, which then reverses its transfers.
 pub fn check_rollback(step: &Step<'_>, before: &Service, spec: &StoredSpec) -> Result<(), Refusal> {
     match step.state.release_involving(before) {
-        Some((_, run)) if has_reached(run, before.spec.name.as_str()) && handover(run).is_none() => Ok(()),
+        Some((_, run)) if has_reached(run, before.spec.name.as_str()) && transfer(run).is_none() => Ok(()),
         _ => check_change(step, before, spec),
     }
 }

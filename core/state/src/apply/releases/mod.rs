@@ -73,7 +73,7 @@ fn change(step: &mut Step<'_>, command: &ChangeHistory) -> Result<Reply, Refusal
 fn begin(step: &mut Step<'_>, stack: &str, new: &NewRelease) -> Result<Reply, Refusal> {
     let mut history = history_for(step.state, stack, new)?;
     if new.restores.is_none() {
-        step.state.check_no_open_move(stack)?;
+        step.state.check_no_open_transfer(stack)?;
     }
     for release in history.releases.iter_mut().filter(|release| release.result.is_none()) {
         result::give_way(step.state, Arc::make_mut(release), new);

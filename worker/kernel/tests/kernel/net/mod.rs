@@ -236,6 +236,7 @@ impl World {
             labels: None,
             is_ipv6_disabled: false,
             route_target: None,
+            is_fallback: false,
         };
         let id = endpoint.id;
         self.assigned.endpoints.insert(id, endpoint);

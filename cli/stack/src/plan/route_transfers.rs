@@ -1,4 +1,4 @@
-//! Moves a route between services without a gap. From `RELEASE_RUNS_LEVEL`, the new service queues for the route, and the old one gives it
+//! Transfers a route between services without a gap. From `RELEASE_RUNS_LEVEL`, the new service queues for the route, and the old one gives it
 //! up once the new one is stable.
 
 use super::{Deployed, DeployedService};
@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use swarm_model::{HttpRoute, RELEASE_RUNS_LEVEL};
 use swarm_spec::ServiceSpec;
 
-pub struct RouteMove<'s> {
+pub struct RouteTransfer<'s> {
     /// As the holder has it.
     pub route: HttpRoute,
     pub holder: &'s String,
@@ -23,24 +23,24 @@ pub fn served_routes(known: &DeployedService) -> impl Iterator<Item = HttpRoute>
 }
 
 /// The routes that a service of the stack serves, and that the files give to another one.
-pub fn find<'s>(name: &str, stack: &'s Stack, deployed: &'s Deployed) -> Vec<RouteMove<'s>> {
-    let mut moves = Vec::new();
+pub fn find<'s>(name: &str, stack: &'s Stack, deployed: &'s Deployed) -> Vec<RouteTransfer<'s>> {
+    let mut transfers = Vec::new();
     if deployed.feature_level < RELEASE_RUNS_LEVEL {
-        return moves;
+        return transfers;
     }
     for (holder, known) in deployed.services.iter().filter(|(_, known)| known.stack() == Some(name)) {
         for route in served_routes(known) {
             let takers =
                 stack.services.iter().filter(|taker| taker.name != *holder && has_route(&taker.spec, &route));
-            moves.extend(takers.map(|taker| RouteMove { route: route.clone(), holder, taker }));
+            transfers.extend(takers.map(|taker| RouteTransfer { route: route.clone(), holder, taker }));
         }
     }
-    moves
+    transfers
 }
 
 /// Returns the services that may queue. Fails if one of them would stay in the queue, because another service keeps one of its routes.
 pub fn takers(
-    moves: &[RouteMove<'_>],
+    transfers: &[RouteTransfer<'_>],
     stack: &Stack,
     deployed: &Deployed,
     pruned: &BTreeSet<&String>,
@@ -49,8 +49,8 @@ pub fn takers(
     let staying = deployed.services.iter().filter(|(name, _)| !is_listed(name) && !pruned.contains(name));
     let listed = stack.services.iter().map(|service| (&service.name, &service.spec));
     let afterward = listed.chain(staying.map(|(name, known)| (name, &known.spec)));
-    for moved @ RouteMove { taker, .. } in moves {
-        moved.check_queue(deployed, pruned)?;
+    for transfer @ RouteTransfer { taker, .. } in transfers {
+        transfer.check_queue(deployed, pruned)?;
         for route in route_labels::of_labels(&taker.spec.labels) {
             if let Some((other, _)) =
                 afterward.clone().find(|(name, spec)| **name != taker.name && has_route(spec, &route))
@@ -70,10 +70,10 @@ pub fn takers(
             }
         }
     }
-    Ok(moves.iter().map(|moved| moved.taker.name.clone()).collect())
+    Ok(transfers.iter().map(|transfer| transfer.taker.name.clone()).collect())
 }
 
-impl RouteMove<'_> {
+impl RouteTransfer<'_> {
     /// A failed release can leave another service in the queue. It would get the route first, unless it goes together with the holder.
     fn check_queue(&self, deployed: &Deployed, pruned: &BTreeSet<&String>) -> Result<(), Vec<Problem>> {
         let route = self.route.name();

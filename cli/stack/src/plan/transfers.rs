@@ -3,16 +3,24 @@
 use super::claims::{Claim, ports_and_routes, proxy_conflicts};
 use super::graph::Graph;
 use super::rollout::Rollout;
-use super::route_moves::RouteMove;
+use super::route_transfers::RouteTransfer;
 use super::{Deployed, DeployedService};
+use crate::{Problem, Stack, StackService};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::Until;
+use swarm_services::{NewWriter, PredecessorKind};
 
 /// Names them in the last step of each taker. Call this before the graph gets further waits.
-pub fn note(graph: &mut Graph, rollouts: &[Rollout<'_>], deployed: &Deployed, moves: &[RouteMove<'_>]) {
+pub fn note(
+    graph: &mut Graph,
+    rollouts: &[Rollout<'_>],
+    deployed: &Deployed,
+    route_transfers: &[RouteTransfer<'_>],
+) {
     // The holder of a route has no step if it is pruned at the end.
-    let may_give =
-        |name: &String| graph.last_step(name).is_some() || moves.iter().any(|moved| moved.holder == name);
+    let may_give = |name: &String| {
+        graph.last_step(name).is_some() || route_transfers.iter().any(|transfer| transfer.holder == name)
+    };
     let mut dropped = BTreeMap::new();
     for (name, known) in deployed.services.iter().filter(|(name, _)| may_give(name)) {
         let own = rollouts.iter().find(|rollout| rollout.service.name == *name);
@@ -32,6 +40,32 @@ pub fn note(graph: &mut Graph, rollouts: &[Rollout<'_>], deployed: &Deployed, mo
         let names = BTreeSet::from_iter(holders.chain(writers).filter(|name| **name != step.name).cloned());
         graph.set_takes_from(rollout.id, names.into_iter().collect());
     }
+}
+
+/// Rejects a swap of ports or routes in which one side also gives storage away. If its new version hung, a rollback would have to
+/// restart that version to get the ports back, before the former one could have its data.
+pub fn check_swaps(stack: &Stack, deployed: &Deployed, writers: &[NewWriter]) -> Result<(), Vec<Problem>> {
+    let takes = |taker: &StackService, holder: &StackService| {
+        let held = deployed.services.get(&holder.name).map(served).unwrap_or_default();
+        taker.name != holder.name && !held.is_disjoint(&ports_and_routes(&taker.spec))
+    };
+    let predecessors = writers.iter().flat_map(|writer| &writer.predecessors);
+    let holders =
+        predecessors.filter(|other| other.kind == PredecessorKind::Updated && stack.restores.is_none());
+    for holder in
+        holders.filter_map(|holder| stack.services.iter().find(|service| service.name == holder.service))
+    {
+        if let Some(other) = stack.services.iter().find(|other| takes(holder, other) && takes(other, holder))
+        {
+            let text = format!(
+                "service \"{}\" swaps ports or routes with \"{}\" and also gives a volume away, which no rollback could undo; make \
+                 these changes in two deploys",
+                holder.name, other.name
+            );
+            return Err(vec![Problem::new(holder.at, text)]);
+        }
+    }
+    Ok(())
 }
 
 fn served(known: &DeployedService) -> BTreeSet<Claim> {
@@ -79,6 +113,19 @@ mod tests {
             deployed.services.remove("shop_b");
             plan("shop", &target, &deployed, false).unwrap();
         }
+    }
+
+    #[test]
+    fn swap_of_ports_that_also_transfers_a_volume_is_rejected() {
+        let file = |a: &str, b: &str| {
+            format!("{{volumes: {{v: {{}}}}, services: {{a: {{image: a, {a}}}, b: {{image: b, {b}}}}}}}")
+        };
+        let deployed = cluster_with(&file("ports: ['1:1']", "ports: ['2:1'], volumes: ['v:/v']"));
+        let deploy = |a, b| plan("shop", &one(&file(a, b)), &deployed, false);
+        let problems = deploy("ports: ['2:1'], volumes: ['v:/v']", "ports: ['1:1']").unwrap_err();
+        assert!(problems[0].text.contains("in two deploys"), "{problems:?}");
+        deploy("ports: ['2:1']", "ports: ['1:1'], volumes: ['v:/v']").unwrap();
+        deploy("ports: ['2:1'], volumes: ['v:/v']", "ports: ['3:1']").unwrap();
     }
 
     #[test]

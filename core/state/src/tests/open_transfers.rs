@@ -1,4 +1,4 @@
-//! Commands that would end a release while it moves a port, or make it succeed without a running task.
+//! Commands that would end a release while it transfers a port, or make it succeed without a running task.
 
 use super::builders::*;
 use super::release_runs::{deploy, keep, stack};
@@ -46,13 +46,13 @@ fn commands_that_would_lose_the_way_back_are_rejected() {
     let older_client = history_change(HistoryChange::Begin(new_release(&[], &[])));
     let fix = log.planned(2, vec![deploy(1, app(1, 3)), deploy(2, app(2, 3))]);
     for command in [scale(1, 2, 0), scale(2, 1, 0), relabelled, older_client, fix] {
-        assert!(matches!(log.refused(command), Refusal::OpenMove { number: 1, .. }));
+        assert!(matches!(log.refused(command), Refusal::OpenTransfer { number: 1, .. }));
     }
     assert!(log.state.check_single_removal(log.state.service(&id(1)).unwrap()).is_err());
 }
 
 #[test]
-fn open_move_outlasts_scaling_a_rollback_and_an_unrelated_removal() {
+fn open_transfer_outlasts_scaling_a_rollback_and_an_unrelated_removal() {
     let mut log = half_moved(keep(2));
     assert_eq!(log.state.check_single_removal(log.state.service(&id(2)).unwrap()), Ok(()));
     for command in [Command::RemoveService { service: id(2) }, scale(1, 2, 5), back(1)] {
@@ -62,13 +62,13 @@ fn open_move_outlasts_scaling_a_rollback_and_an_unrelated_removal() {
 }
 
 #[test]
-fn deploy_that_reverts_an_open_move_passes_its_rehearsal_and_commit() {
+fn deploy_that_reverts_an_open_transfer_passes_its_rehearsal_and_commit() {
     let mut log = half_moved(taker(2));
     let entry = Entry { request: None, now_ms: log.now_ms, command: change(1, app(1, 1)) };
     assert!(matches!(rehearse(&mut log.state.clone(), &entry), Reply::Service { .. }));
     let holder = StagedStep { command: Some(service(3, app(3, 1))), ..deploy(3, app(3, 1)) };
     let stuck = log.planned(3, vec![deploy(1, app(1, 2)), keep(2), holder.clone()]);
-    assert!(matches!(log.refused(stuck), Refusal::OpenMove { .. }));
+    assert!(matches!(log.refused(stuck), Refusal::OpenTransfer { .. }));
     assert_eq!(log.ask(log.planned(2, vec![deploy(1, app(1, 1)), keep(2), holder])), Reply::Release(2));
 }
 

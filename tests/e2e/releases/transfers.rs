@@ -52,7 +52,7 @@ mod slow {
             shop.wait_for_versions_of("app", "2")?;
             for change in ["update --env-add DEBUG=1 shop_app", "scale shop_app=0", "rm shop_app"] {
                 let output = shop.ctl(&format!("service {change}"))?;
-                ensure_contains(&printed(output, code::FAILED)?, &["is moving a port"])?;
+                ensure_contains(&printed(output, code::FAILED)?, &["is transferring a port"])?;
             }
             shop.ctl(&shop.deploy_words(&successor(web), "--prune")?)?.ok()?;
             shop.wait_until_served("2")

@@ -1,19 +1,21 @@
 //! Tests of the wait for a container's first HTTP response.
 
 use super::*;
-use crate::{Action, Container, ContainerState, ExitCause, Health, RestartPolicy, TaskHistory};
+use crate::{
+    Action, Container, ContainerState, ExitCause, Health, RestartPolicy, StartFindings, TaskHistory,
+};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::Ipv4Addr;
-use swarm_model::{FailureReason, TaskStatus};
+use swarm_model::{FailureReason, Protocol, PublishedPort, Readiness, TaskStatus};
 
 const HEALTHY: ContainerState = ContainerState::Running(Health::Healthy);
 
-fn probes(routes: &[&str]) -> Vec<HttpProbe> {
+fn probes(routes: &[&str]) -> Vec<Probe> {
     let labels =
         routes.iter().enumerate().map(|(n, route)| (format!("swarm.route.{n}"), String::from(*route)));
     let task = AssignedTask { service_labels: Arc::new(labels.collect()), ..crate::testing::task("{}") };
-    HttpProbe::all_of(&task, Ipv4Addr::new(10, 0, 0, 2))
+    Probe::of_routes(&task, Ipv4Addr::new(10, 0, 0, 2))
 }
 
 #[derive(Default)]
@@ -28,7 +30,7 @@ impl Node {
         let now = Duration::from_secs(seconds);
         let task = AssignedTask { status: self.recorded.clone(), ..crate::testing::task("{}") };
         let running = matches!(state, ContainerState::Running(_)).then_some(id);
-        self.history.http_gate.observe(&task, running, self.check, now);
+        self.history.probe_gate.observe(&task, running, self.check, now);
         let container =
             Container { id: id.into(), state, output: String::new(), ports: Vec::new(), lost_network: None };
         self.history.next(&task, &RestartPolicy::default(), Some(&container), now)
@@ -36,7 +38,7 @@ impl Node {
 
     fn fail_probe(&mut self, id: &str, failure: ProbeFailure, seconds: u64) {
         assert_eq!(self.step(id, HEALTHY, seconds).1.state, TaskState::Starting);
-        self.history.http_gate.note_failure(
+        self.history.probe_gate.note_failure(
             id,
             &probes(&["a.test:80"])[0],
             failure,
@@ -55,7 +57,7 @@ impl Node {
 fn container_needs_both_a_response_and_its_health_check() {
     let mut node = Node::default();
     node.fail_probe("a", ProbeFailure::NotListening, 0);
-    node.history.http_gate.note_pass("a");
+    node.history.probe_gate.note_pass("a");
     assert_eq!(node.step("a", ContainerState::Running(Health::Starting), 1).1.state, TaskState::Starting);
     assert_eq!(node.step("a", HEALTHY, 2).1.state, TaskState::Running);
 }
@@ -67,6 +69,8 @@ fn clearer_evidence_fails_sooner_but_not_in_the_start_period() {
         (ProbeFailure::OtherAddress(Ipv4Addr::LOCALHOST.into()), 60),
         (ProbeFailure::OtherPort(81), 150),
         (ProbeFailure::NotListening, 540),
+        (ProbeFailure::ServerError(500), 45),
+        (ProbeFailure::ServerError(503), 540),
     ] {
         assert_eq!(Node::default().lifetime("a", failure, 0), Some(seconds));
         let mut slow = Node::default();
@@ -96,8 +100,11 @@ fn restarted_daemon_trusts_only_a_container_recorded_as_running() {
     for state in [TaskState::Running, TaskState::Starting] {
         assert_eq!(restarted(state).step("a", HEALTHY, 0).1.state, state);
         let task = AssignedTask { status: restarted(state).recorded, ..crate::testing::task("{}") };
-        assert_eq!(gated_readiness(Readiness::Ready, &task, None).is_ready(), state == TaskState::Running);
-        assert_eq!(gated_readiness(Readiness::Unhealthy, &task, Some(false)), Readiness::Starting);
+        let readiness =
+            |findings, of_container| StartFindings::readiness(findings, of_container, &task, true);
+        assert_eq!(readiness(None, Readiness::Ready).is_ready(), state == TaskState::Running);
+        let waiting = StartFindings { is_healthy: false, has_passed_probes: false, is_last_resort: false };
+        assert_eq!(readiness(Some(waiting), Readiness::Unhealthy), Readiness::Starting);
     }
     assert_eq!(restarted(TaskState::Running).lifetime("b", ProbeFailure::OtherPort(81), 0), None);
 }
@@ -135,4 +142,60 @@ fn resolver_and_other_targets_do_not_suggest_a_wrong_port() {
     ] {
         assert_eq!(all[0].explain_refusal(&[listener.parse().unwrap()], &all), failure);
     }
+}
+
+#[test]
+fn server_error_counts_only_if_the_previous_version_had_none() {
+    for (label, served, is_tolerated) in [("true", true, false), ("true", false, true), ("false", true, true)]
+    {
+        let labels = [("swarm.route.0", "a.test:80"), (REGRESSION_CHECK_LABEL, label)]
+            .map(|(key, value)| (key.into(), value.into()));
+        let mut task = AssignedTask { service_labels: Arc::new(labels.into()), ..crate::testing::task("{}") };
+        task.must_serve.routes.extend(served.then(|| "a.test".into()));
+        let probe = Probe::of_routes(&task, Ipv4Addr::LOCALHOST).remove(0);
+        assert_eq!(probe.check_response(b"HTTP/1.1 404"), Ok(()));
+        let failure = probe.check_response(b"HTTP/1.1 500").unwrap_err();
+        assert_eq!(ProbeGate::default().tolerates(&probe, failure), is_tolerated, "{label} {served}");
+    }
+}
+
+#[test]
+fn published_port_must_be_open_at_its_new_target_if_it_was_before() {
+    let port = |published, target| PublishedPort { protocol: Protocol::Tcp, published, target };
+    let mut task = crate::testing::task("{}");
+    task.must_serve.ports.insert(port(80, 8000));
+    let probe = |port| Probe::of_port(&task, Ipv4Addr::new(10, 0, 0, 2), port);
+    let listens = |at: &str| probe(port(80, 9000)).check_listeners(&[at.parse().unwrap()], &[]).is_ok();
+    assert_eq!(
+        ["[::]:9000", "10.0.0.2:9000", "127.0.0.1:9000", "0.0.0.0:8000"].map(listens),
+        [true, true, false, false]
+    );
+    let may_stay_closed = |port| ProbeGate::default().tolerates(&probe(port), ProbeFailure::NotListening);
+    assert_eq!([port(80, 9000), port(81, 8000)].map(may_stay_closed), [false, true]);
+}
+
+#[test]
+fn container_with_data_fails_once_when_it_is_late_and_keeps_running() {
+    let mut node = Node::default();
+    node.history.start_rules.holds_data = true;
+    assert_eq!(node.lifetime("a", ProbeFailure::ServerError(500), 0), None);
+    let (_, status) = node.step("a", HEALTHY, 3_000);
+    assert_eq!((status.failure(), status.failures), (Some(FailureReason::StartTimeout), 1));
+    assert!(status.has_running_container() && node.history.probe_gate.is_responding());
+    node.history.probe_gate.note_pass("a");
+    assert_eq!(node.step("a", HEALTHY, 3_001).1.state, TaskState::Running);
+}
+
+#[test]
+fn container_with_data_is_stopped_for_its_health_only_once_it_has_been_healthy() {
+    let unhealthy = || ContainerState::Running(Health::Unhealthy);
+    let mut node = Node::default();
+    node.history.start_rules.holds_data = true;
+    node.history.probe_gate.note_pass("a");
+    assert_eq!(node.step("a", unhealthy(), 0).1.start.time_left_s, 540);
+    assert!((1..2_000).all(|seconds| node.step("a", unhealthy(), seconds).0 != Action::Stop));
+    let (_, late) = node.step("a", unhealthy(), 2_000);
+    assert!(late.has_timed_out() && late.message.contains("start_period"), "{late:?}");
+    assert_eq!(node.step("a", HEALTHY, 2_001).1.state, TaskState::Running);
+    assert_eq!(node.step("a", unhealthy(), 2_002).0, Action::Stop);
 }

@@ -1,26 +1,26 @@
-//! Finds the moves of a port, a route or storage that are half done: the holder has let go, and the taker does not run.
+//! Finds the transfers of a port, a route or storage that are half done: the holder has let go, and the taker does not run.
 //!
-//! Only the open release can reverse such a move, so other commands must not end that release.
+//! Only the open release can reverse such a transfer, so other commands must not end that release.
 
 use crate::{Refusal, State, rollback_target};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{
-    GroupRollback, Handback, ReleaseStep, ReleaseWait, Service, ServicePort, StackHistory, StepKind,
-    StepState, StoredSpec, Task, Undo,
+    Handback, ReleaseStep, ReleaseWait, Service, ServicePort, StackHistory, StepKind, StepState, StoredSpec,
+    Task, Undo,
 };
 
-pub struct OpenMove<'s> {
+pub struct OpenTransfer<'s> {
     history: &'s StackHistory,
     pub taker: &'s ReleaseStep,
     /// The spec that the holder had before it let go.
     pub holder: &'s StoredSpec,
 }
 
-impl OpenMove<'_> {
+impl OpenTransfer<'_> {
     pub fn refusal(&self) -> Refusal {
-        Refusal::OpenMove {
+        Refusal::OpenTransfer {
             number: self.history.last_number,
             holder: self.holder.name.clone(),
             taker: self.taker.name.clone(),
@@ -32,13 +32,13 @@ impl OpenMove<'_> {
         let StackHistory { stack, releases, .. } = self.history;
         let open = self.history.running();
         let onward = if open.is_some_and(|(_, run)| run.wait == Some(ReleaseWait::Promotion)) {
-            format!("to finish the move, run `swarmctl stack promote {stack}`")
+            format!("to finish the transfer, run `swarmctl stack promote {stack}`")
         } else {
             format!("wait until \"{}\" runs or has failed", self.taker.name)
         };
         if open.is_some_and(|(release, _)| release.restores.is_none()) && rollback_target(releases).is_some()
         {
-            format!("{onward}; to undo the move now, run `swarmctl stack rollback --prune {stack}`")
+            format!("{onward}; to undo the transfer now, run `swarmctl stack rollback --prune {stack}`")
         } else {
             onward
         }
@@ -58,25 +58,25 @@ impl OpenMove<'_> {
 }
 
 impl State {
-    pub(crate) fn open_moves(&self, stack: &str) -> Vec<OpenMove<'_>> {
-        let mut moves = Vec::new();
-        let Some(history) = self.history(stack) else { return moves };
+    pub(crate) fn open_transfers(&self, stack: &str) -> Vec<OpenTransfer<'_>> {
+        let mut transfers = Vec::new();
+        let Some(history) = self.history(stack) else { return transfers };
         let Some((release, run)) = history.running() else {
-            return moves;
+            return transfers;
         };
-        let Some(stage) = self.stage(&run.stage) else { return moves };
+        let Some(stage) = self.stage(&run.stage) else { return transfers };
         for taker in run.steps.iter().filter(|step| self.is_taking_over(stack, step) && may_give_back(step)) {
             let holders = run.steps.iter().enumerate().filter(|(_, step)| step.has_made_way_for(taker));
             let specs =
                 holders.filter_map(|(position, _)| Some(&*stage.replaced.get(&position)?.version.spec));
-            moves.extend(specs.map(|holder| OpenMove { history, taker, holder }));
+            transfers.extend(specs.map(|holder| OpenTransfer { history, taker, holder }));
         }
-        moves.retain(|open| release.restores.is_some() || self.has_let_go(stack, open));
-        moves
+        transfers.retain(|open| release.restores.is_some() || self.has_let_go(stack, open));
+        transfers
     }
 
     /// A holder keeps a route through its own update, until the taker is stable.
-    fn has_let_go(&self, stack: &str, open: &OpenMove<'_>) -> bool {
+    fn has_let_go(&self, stack: &str, open: &OpenTransfer<'_>) -> bool {
         let holder = self.service_of_stack(stack, open.holder.name.as_str());
         open.is_of_data()
             || holder.is_none_or(|holder| holder.spec.routes.is_empty() || !open.is_served_by(&holder.spec))
@@ -98,8 +98,8 @@ impl State {
             && self.tasks_of(&service.id).any(serves)
     }
 
-    pub(crate) fn check_no_open_move(&self, stack: &str) -> Result<(), Refusal> {
-        self.open_moves(stack).first().map_or(Ok(()), |open| Err(open.refusal()))
+    pub(crate) fn check_no_open_transfer(&self, stack: &str) -> Result<(), Refusal> {
+        self.open_transfers(stack).first().map_or(Ok(()), |open| Err(open.refusal()))
     }
 
     /// Checks the removal of a service whose stack is to stay.
@@ -107,19 +107,17 @@ impl State {
         let prunes =
             |step: &ReleaseStep| step.kind == StepKind::Prune && step.name == service.spec.name.as_str();
         match self.release_involving(service).zip(service.stack.as_deref()) {
-            Some(((_, run), stack)) if !run.steps.iter().any(prunes) => self.check_no_open_move(stack),
+            Some(((_, run), stack)) if !run.steps.iter().any(prunes) => self.check_no_open_transfer(stack),
             _ => Ok(()),
         }
     }
 }
 
-/// Data that the taker may have opened returns only on request, and never from a job.
+/// Data never returns from a job.
 fn may_give_back(taker: &ReleaseStep) -> bool {
     match taker.handback {
         Handback::Needless | Handback::Done(_) => true,
-        Handback::Possible => {
-            !taker.takes_data() || taker.rollback == GroupRollback::Asks || taker.undo == Undo::Done
-        }
+        Handback::Possible => taker.may_data_return(taker.rollback) || taker.undo == Undo::Done,
         Handback::Impossible => !taker.takes_data(),
         Handback::Failed => false,
     }

@@ -1,0 +1,76 @@
+//! A node reports with these types how a task starts, and what it serves. They exist since `SAFE_DEFAULTS_LEVEL`.
+
+use crate::reported_text::one_line;
+use crate::zero::is_zero;
+use crate::{PublishedPort, SAFE_DEFAULTS_LEVEL};
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use serde::{Deserialize, Serialize};
+
+/// With this service label set to false, a new task need not serve what its predecessors have served.
+pub const REGRESSION_CHECK_LABEL: &str = "swarm.regression-check";
+
+/// A part of the task's status.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartStatus {
+    /// What any container of the task has been seen to serve.
+    #[serde(default, skip_serializing_if = "Serving::is_empty")]
+    pub serves: Serving,
+    /// Measured once, when a held task gets its image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub headroom: Option<Headroom>,
+    /// How long after this report the node gives up on a starting container; 0 if it has no limit.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub time_left_s: u32,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Serving {
+    /// The ports of the routing mesh on whose target the program listens.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub ports: BTreeSet<PublishedPort>,
+    /// The routes, by host and path, whose probe gets a status below 500.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub routes: BTreeSet<String>,
+}
+
+/// Says whether a node has the memory to run a task beside its predecessor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Headroom {
+    /// Includes free swap, and the memory of the tasks that are stopping.
+    pub free_bytes: u64,
+    /// The most that a running task of the same service uses there; 0 if there is none.
+    pub task_bytes: u64,
+}
+
+impl StartStatus {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Within the limits of a record of this feature level.
+    pub fn bounded(&self, level: u32) -> Self {
+        if level < SAFE_DEFAULTS_LEVEL {
+            return Self::default();
+        }
+        let serves = Serving {
+            ports: self.serves.ports.iter().take(Serving::MAX_ITEMS).copied().collect(),
+            routes: self.serves.routes.iter().take(Serving::MAX_ITEMS).map(|route| one_line(route)).collect(),
+        };
+        Self { serves, ..*self }
+    }
+}
+
+impl Serving {
+    /// So many ports, and so many routes, are recorded with one task.
+    pub const MAX_ITEMS: usize = 16;
+
+    pub fn is_empty(&self) -> bool {
+        self.ports.is_empty() && self.routes.is_empty()
+    }
+
+    /// The target does not count, because a new version may listen elsewhere.
+    pub fn has_port(&self, port: &PublishedPort) -> bool {
+        self.ports.iter().any(|own| own.host_port() == port.host_port())
+    }
+}

@@ -1,0 +1,106 @@
+//! Keeps track of a rollout whose new tasks all start beside the old ones. `replace` takes the steps in each slot.
+//!
+//! place, held → its node has the image and the memory → release → all run, and the old tasks are the fallback → all are stable → stop the
+//! old tasks. So a failure at any point before the last leaves the old version running.
+
+use crate::slots::{ServiceView, SlotView};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use swarm_model::{NodeId, Task, TaskId};
+use swarm_state::{State, TaskChange};
+
+/// Whether a held task can run beside its predecessor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fit {
+    Now,
+    /// Once other tasks have exited.
+    Later,
+    Never,
+}
+
+#[derive(Default)]
+pub struct SideBySide<'a> {
+    /// Some new task has yet to become ready.
+    is_any_starting: bool,
+    is_any_watched: bool,
+    /// The old tasks whose successors are ready.
+    relieved: BTreeSet<TaskId>,
+    /// Those whose successors are stable too.
+    dispensable: Vec<&'a Task>,
+    /// The memory that tasks beside their predecessors need on each node, including those that this plan releases.
+    claimed_bytes: BTreeMap<NodeId, u64>,
+    /// The most that a task of the service uses on any node.
+    task_bytes: u64,
+}
+
+impl<'a> SideBySide<'a> {
+    pub fn new(view: &ServiceView<'a>) -> Self {
+        let current =
+            view.wanted.iter().flat_map(SlotView::live).filter(|task| task.version == view.service.version);
+        Self { task_bytes: current.map(task_bytes).max().unwrap_or_default(), ..Self::default() }
+    }
+
+    /// Call this for a new task that gets its image, or whose container is not ready.
+    pub fn note_starting(&mut self) {
+        self.is_any_starting = true;
+    }
+
+    /// Call this for a new task that is ready. `old` is the task that it replaces, if that still serves.
+    pub fn note_ready(&mut self, old: Option<&'a Task>, is_stable: bool) {
+        self.is_any_watched |= !is_stable;
+        self.relieved.extend(old.map(|old| old.id));
+    }
+
+    pub fn stop_with_the_others(&mut self, old: &'a Task) {
+        self.dispensable.push(old);
+    }
+
+    /// Counts the task on its node if it fits now. A node that has not measured its memory has enough.
+    pub fn claim_memory(&mut self, state: &State, held: &Task) -> Fit {
+        let Some(headroom) = held.status.start.headroom else { return Fit::Now };
+        let claimed = self.claimed_bytes.entry(held.node).or_insert_with(|| claimed_on(state, held.node));
+        if claimed.saturating_add(self.task_bytes) <= headroom.free_bytes {
+            *claimed += self.task_bytes;
+            Fit::Now
+        } else if self.task_bytes <= headroom.free_bytes {
+            Fit::Later
+        } else {
+            Fit::Never
+        }
+    }
+
+    /// Call this after all slots have been visited.
+    pub fn finish(self, view: &ServiceView<'a>) -> Vec<TaskChange> {
+        let is_settled = !self.is_any_starting && !self.is_any_watched;
+        let stopped = BTreeSet::from_iter(self.dispensable.iter().filter(|_| is_settled).map(|task| task.id));
+        let is_fallback = |task: &Task| !self.is_any_starting && self.relieved.contains(&task.id);
+        let tasks = view.wanted.iter().flat_map(SlotView::live).filter(|task| !stopped.contains(&task.id));
+        let changed = tasks.filter(|task| task.is_fallback != is_fallback(task));
+        let fallbacks = changed.map(|task| TaskChange::SetFallback(task.id, !task.is_fallback));
+        fallbacks.chain(stopped.iter().copied().map(TaskChange::Stop)).collect()
+    }
+}
+
+/// True if a task of the current version runs or starts beside an old one. That tests the version without taking a replica down.
+pub fn is_any_on_trial(view: &ServiceView<'_>) -> bool {
+    let is_current = |task: &Task| task.version == view.service.version;
+    view.wanted.iter().any(|slot| {
+        slot.live().any(|task| is_current(task) && !task.is_held && !view.is_lost(task))
+            && slot.live().any(|task| !is_current(task) && task.is_running())
+    })
+}
+
+fn task_bytes(task: &Task) -> u64 {
+    task.status.start.headroom.map_or(0, |headroom| headroom.task_bytes)
+}
+
+/// A task of any service counts until its predecessor has exited.
+fn claimed_on(state: &State, node: NodeId) -> u64 {
+    let has_predecessor = |task: &Task| {
+        let mut others = state.tasks_in(&task.service, task.slot_id());
+        others.any(|other| other.created_ms < task.created_ms && other.status.has_running_container())
+    };
+    let started =
+        state.tasks_on(&node).filter(|task| task.is_live() && !task.is_held && task_bytes(task) > 0);
+    started.filter(|task| has_predecessor(task)).map(task_bytes).fold(0, u64::saturating_add)
+}

@@ -1,0 +1,213 @@
+//! With the safe defaults, a site keeps its old tasks until the new ones have proved that they work.
+
+use super::hooks::MINUTE_MS;
+use super::*;
+use serde_json::{Value, json};
+use swarm_services::read_service;
+
+const SAFE: ReleasePart = ReleasePart {
+    number: None,
+    is_rollback: false,
+    holds_start: false,
+    skips_hook: false,
+    queues_routes: false,
+    has_safe_defaults: true,
+};
+
+/// Three replicas with a port in the mesh. Each change is a JSON pointer with its value.
+fn site(image: &str, changes: &[(&str, Value)]) -> StoredSpec {
+    let mut document = json!({
+        "Name": "shop_web",
+        "Labels": { STACK_LABEL: "shop" },
+        "Mode": { "Replicated": { "Replicas": 3 } },
+        "TaskTemplate": { "ContainerSpec": { "Image": image }, "Placement": {} },
+        "EndpointSpec": { "Ports": [{ "TargetPort": 80, "PublishedPort": 80 }] },
+    });
+    for (pointer, value) in changes {
+        let (parent, key) = pointer.rsplit_once('/').unwrap();
+        document.pointer_mut(parent).unwrap()[key] = value.clone();
+    }
+    read_service(&document.to_string(), None, &"web".parse().unwrap(), None, &|_: &str| None).unwrap().spec
+}
+
+fn bind_mount() -> (&'static str, Value) {
+    ("/TaskTemplate/ContainerSpec/Mounts", json!([{ "Type": "bind", "Source": "/srv", "Target": "/data" }]))
+}
+
+impl Cluster {
+    fn fallbacks(&self) -> usize {
+        self.state.endpoints().filter(|endpoint| endpoint.is_fallback).count()
+    }
+
+    /// Begins an update whose held tasks report this much free memory, in units of a task.
+    fn update_with_memory(&mut self, changes: &[(&str, Value)], free_bytes: u64) {
+        let change = ServiceChange::To(Box::new(site("v2", changes)));
+        let update = UpdateService {
+            service: id(1),
+            change,
+            if_revision: None,
+            same_container: Vec::new(),
+            is_redeploy: true,
+            release: SAFE,
+        };
+        self.ask(Command::UpdateService(Box::new(update)));
+        self.lead();
+        let start =
+            StartStatus { headroom: Some(Headroom { free_bytes, task_bytes: 1 }), ..StartStatus::default() };
+        for held in self.live(1).iter().filter(|task| task.is_held) {
+            self.report_status(held.id, |status| TaskStatus {
+                is_prepared: true,
+                start: start.clone(),
+                ..status
+            });
+        }
+    }
+}
+
+#[test]
+fn new_tasks_start_together_and_the_old_ones_are_the_fallback_until_all_are_stable() {
+    let mut cluster = Cluster::serving(site("v1", &[]));
+    cluster.deploy_as(site("v2", &[]), SAFE);
+    assert_eq!((cluster.images().as_str(), cluster.fallbacks()), ("v1 v1 v1 v2 v2 v2", 3));
+    cluster.run_for(4_100);
+    assert_eq!((cluster.images().as_str(), cluster.phase().unwrap()), ("v2 v2 v2", UpdatePhase::Completed));
+}
+
+#[test]
+fn one_failure_brings_the_very_same_tasks_back() {
+    let mut cluster = Cluster::serving(site("v1", &[]));
+    let old = cluster.ids_with("v1");
+    cluster.deploy_as(site("v2", &[]), SAFE);
+    cluster.run_for(3_000);
+    cluster.fail(cluster.ids_with("v2")[2]);
+    cluster.run_for(100);
+    assert_eq!((cluster.ids_with("v1"), cluster.fallbacks()), (old, 0));
+    assert_eq!((cluster.images().as_str(), cluster.phase().unwrap()), ("v1 v1 v1", UpdatePhase::RolledBack));
+}
+
+#[test]
+fn one_slow_task_keeps_all_old_ones() {
+    let mut cluster = Cluster::serving(site("v1", &[]));
+    cluster.update_with_memory(&[], 9);
+    cluster.lead();
+    for task in cluster.live(1).iter().filter(|task| !task.is_running()).skip(1) {
+        cluster.report(task.id, TaskState::Running);
+    }
+    for _ in 0..3 {
+        cluster.now_ms += MINUTE_MS;
+        cluster.lead();
+    }
+    assert_eq!((cluster.ids_with("v1").len(), cluster.fallbacks()), (3, 0));
+}
+
+#[test]
+fn settings_data_and_dockers_client_keep_their_meaning() {
+    let update_config = ("/UpdateConfig", json!({ "Parallelism": 1 }));
+    for (changes, part) in
+        [(vec![update_config], SAFE), (vec![bind_mount()], SAFE), (Vec::new(), ReleasePart::default())]
+    {
+        let mut cluster = Cluster::serving(site("v1", &changes));
+        cluster.broken = "v2";
+        cluster.deploy_as(site("v2", &changes), part);
+        cluster.run_for(MINUTE_MS);
+        assert_eq!(
+            (cluster.ids_with("v1").len(), cluster.phase().unwrap()),
+            (2, UpdatePhase::Paused),
+            "{changes:?}"
+        );
+    }
+}
+
+#[test]
+fn worker_stops_first_and_rolls_back_unless_it_never_worked() {
+    let worker = |image| site(image, &[("/EndpointSpec", json!({}))]);
+    let mut cluster = Cluster::serving(worker("v1"));
+    cluster.deploy_as(worker("v2"), SAFE);
+    assert_eq!(cluster.images(), "v1 v1 v2");
+    cluster.fail(cluster.ids_with("v2")[0]);
+    cluster.run_for(MINUTE_MS);
+    assert_eq!((cluster.images().as_str(), cluster.phase().unwrap()), ("v1 v1 v1", UpdatePhase::RolledBack));
+
+    let mut cluster = Cluster::new();
+    cluster.broken_nodes = (0..NODES).map(id).collect();
+    cluster.create(1, worker("v1"));
+    cluster.deploy_as(worker("v2"), SAFE);
+    assert_eq!(cluster.phase().unwrap(), UpdatePhase::Paused);
+}
+
+#[test]
+fn anonymous_volume_of_the_image_is_handed_over() {
+    let mut cluster = Cluster::serving(site("v1", &[]));
+    for task in cluster.ids_with("v1") {
+        let data = DataStatus { anonymous_paths: vec!["/var/www".into()], ..DataStatus::default() };
+        cluster.report_status(task, |status| TaskStatus { data, ..status });
+    }
+    cluster.deploy_as(site("v2", &[]), SAFE);
+    assert_eq!(cluster.images(), "v1 v1 v2");
+}
+
+#[test]
+fn all_nodes_get_the_image_while_the_hook_runs() {
+    let hook = [("/Labels/swarm.pre-start", json!(r#"[{"command": ["migrate"]}]"#))];
+    let mut cluster = Cluster::serving(site("v1", &hook));
+    cluster.deploy_as(site("v2", &hook), SAFE);
+    let prepared = cluster.live(1).iter().filter(|task| task.is_held && task.status.is_prepared).count();
+    assert_eq!((prepared, cluster.images().as_str(), cluster.step().is_some()), (3, "v1 v1 v1", true));
+    cluster.end_step(0);
+    cluster.run_for(1_000);
+    assert_eq!(cluster.images(), "v1 v1 v1 v2 v2 v2");
+}
+
+#[test]
+fn without_memory_for_all_they_start_first_one_at_a_time_or_else_stop_first() {
+    let on_one_node = [("/TaskTemplate/Placement/Constraints", json!(["node.hostname==h1"]))];
+    for (free_bytes, fewest_and_most) in [(3, (3, 6)), (1, (3, 4)), (0, (2, 3))] {
+        let mut cluster = Cluster::serving(site("v1", &on_one_node));
+        cluster.update_with_memory(&on_one_node, free_bytes);
+        assert_eq!(cluster.settle_and_count(), fewest_and_most, "{free_bytes}");
+        assert_eq!(
+            (cluster.images().as_str(), cluster.phase().unwrap()),
+            ("v2 v2 v2", UpdatePhase::Completed)
+        );
+    }
+}
+
+#[test]
+fn one_spare_node_lets_every_task_start_first() {
+    let four = [("/TaskTemplate/Placement/MaxReplicas", json!(1)), ("/Mode/Replicated/Replicas", json!(4))];
+    let mut cluster = Cluster::serving(site("v1", &four));
+    cluster.update_with_memory(&four, 9);
+    assert_eq!(cluster.settle_and_count(), (4, 5));
+    assert_eq!(cluster.images(), "v2 v2 v2 v2");
+}
+
+#[test]
+fn new_task_has_to_serve_what_the_old_ones_have_served() {
+    let mut cluster = Cluster::serving(site("v1", &[]));
+    let ports = [PublishedPort { protocol: Protocol::Tcp, published: 80, target: 80 }].into();
+    let serves = Serving { ports, routes: ["shop.test".into()].into() };
+    for task in cluster.ids_with("v1") {
+        let start = StartStatus { serves: serves.clone(), ..StartStatus::default() };
+        cluster.report_status(task, |status| TaskStatus { start, ..status });
+    }
+    cluster.deploy_as(site("v2", &[]), SAFE);
+    assert_eq!(
+        Vec::from_iter(cluster.tasks_with("v2").into_iter().map(|task| task.must_serve)),
+        vec![serves; 3]
+    );
+}
+
+#[test]
+fn gap_of_a_single_task_is_predicted_with_its_reason() {
+    let one = ("/Mode/Replicated/Replicas", json!(1));
+    let reason = |changes: &[(&str, Value)]| {
+        let cluster = Cluster::serving(site("v1", changes));
+        why_site_stops(&cluster.state, &cluster.service(1), &site("v2", changes), cluster.now_ms)
+            .unwrap_or_default()
+    };
+    assert_eq!([reason(core::slice::from_ref(&one)), reason(&[bind_mount()])], ["", ""]);
+    assert_eq!(reason(&[one.clone(), bind_mount()]), "two tasks must not use the bind mount /srv at once");
+    let pinned =
+        ("/TaskTemplate/Placement", json!({ "Constraints": ["node.hostname==h1"], "MaxReplicas": 1 }));
+    assert!(reason(&[one, pinned]).contains("max_replicas_per_node"));
+}

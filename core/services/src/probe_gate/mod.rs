@@ -1,0 +1,251 @@
+//! Keeps a new container in `Starting` until its routes respond to HTTP and it serves what its predecessors have served. Also decides when
+//! it has failed.
+//!
+//! This is not a liveness check: a container passes once. The clearer the evidence of a mistake, the sooner it fails.
+
+mod probe;
+
+pub use probe::{Probe, ProbeFailure, is_gated};
+
+use crate::start_wait::{START_LIMIT, StartWait};
+use alloc::format;
+use alloc::string::String;
+use core::time::Duration;
+use probe::Subject;
+use swarm_model::{AssignedTask, BackendProtocol, REGRESSION_CHECK_LABEL, Serving, TaskState};
+
+const MAX_DOUBLINGS: u32 = 8;
+/// A container that its node cannot probe for this long is left to its health check, and fails without one.
+const CANNOT_PROBE_LIMIT: Duration = Duration::from_secs(30);
+
+/// Times are from the clock of `TaskHistory`.
+#[derive(Debug, Clone, Default)]
+pub struct ProbeGate {
+    /// The last container that has passed. If there is one, the task's version works, so later containers have no deadline.
+    passed: Option<String>,
+    waiting: Option<Waiting>,
+    serves: Serving,
+}
+
+/// The parts of a container's health check that matter to its gate.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct GateCheck {
+    pub has_command: bool,
+    pub start_period: Duration,
+}
+
+#[derive(Debug, Clone)]
+struct Waiting {
+    container: String,
+    since: Duration,
+    check: GateCheck,
+    evidence: Option<Evidence>,
+}
+
+#[derive(Debug, Clone)]
+struct Evidence {
+    probe: Probe,
+    failure: ProbeFailure,
+    since: Duration,
+}
+
+impl ProbeGate {
+    /// Call this on each step of a task that has probes, before `TaskHistory::next`. `running` is the ID of its running container.
+    pub fn observe(&mut self, task: &AssignedTask, running: Option<&str>, check: GateCheck, now: Duration) {
+        // The managers' record outlives the daemon, and also covers containers that an older release has started.
+        let recorded = &task.status;
+        if recorded.state == TaskState::Running
+            && (self.passed.is_none() || running == Some(recorded.container.as_str()))
+        {
+            self.passed = Some(recorded.container.clone());
+        }
+        if self.serves.is_empty() {
+            self.serves.clone_from(&recorded.start.serves);
+        }
+        let Some(container) = running else { return };
+        if self.has_passed(container) {
+            self.waiting = None;
+        } else if self.waiting_for(container).is_none() {
+            self.waiting = Some(Waiting { container: container.into(), since: now, check, evidence: None });
+        }
+    }
+
+    pub fn has_passed(&self, container: &str) -> bool {
+        self.passed.as_deref() == Some(container)
+    }
+
+    pub fn note_pass(&mut self, container: &str) {
+        self.passed = Some(container.into());
+        self.waiting = None;
+    }
+
+    pub(crate) fn serves(&self) -> &Serving {
+        &self.serves
+    }
+
+    /// True if a container of the task has passed this probe in full.
+    pub fn has_served(&self, probe: &Probe) -> bool {
+        match &probe.subject {
+            Subject::Route { name, .. } => self.serves.routes.contains(name),
+            Subject::Port(port) => self.serves.has_port(port),
+        }
+    }
+
+    pub fn note_served(&mut self, probe: &Probe) {
+        match &probe.subject {
+            Subject::Route { name, .. } => self.serves.routes.insert(name.clone()),
+            Subject::Port(port) => self.serves.ports.insert(*port),
+        };
+    }
+
+    /// True if a container may pass despite this failure.
+    pub fn tolerates(&self, probe: &Probe, failure: ProbeFailure) -> bool {
+        match (&probe.subject, failure) {
+            (Subject::Port(_), _) => !probe.is_strict,
+            // The version has worked, so a later container is not to blame.
+            (Subject::Route { .. }, ProbeFailure::ServerError(_)) => {
+                !probe.is_strict || self.passed.is_some()
+            }
+            (Subject::Route { .. }, _) => false,
+        }
+    }
+
+    /// True if the last container waits only because of a server error. Its other pages may work.
+    pub fn is_responding(&self) -> bool {
+        let evidence = self.waiting.as_ref().and_then(|waiting| waiting.evidence.as_ref());
+        evidence.is_some_and(|evidence| matches!(evidence.failure, ProbeFailure::ServerError(_)))
+    }
+
+    /// Returns true if the result differs from the last one.
+    pub fn note_failure(
+        &mut self,
+        container: &str,
+        probe: &Probe,
+        failure: ProbeFailure,
+        now: Duration,
+    ) -> bool {
+        let Some(waiting) = self.waiting_for(container) else { return false };
+        let Some(same) =
+            waiting.evidence.as_ref().filter(|last| last.probe == *probe && last.failure == failure)
+        else {
+            waiting.evidence = Some(Evidence { probe: probe.clone(), failure, since: now });
+            return true;
+        };
+        // A probe that the node cannot send says nothing about the container.
+        let gives_up = waiting.check.has_command
+            && failure == ProbeFailure::CannotProbe
+            && now >= same.since + CANNOT_PROBE_LIMIT;
+        if gives_up {
+            self.note_pass(container);
+        }
+        gives_up
+    }
+
+    fn waiting_for(&mut self, container: &str) -> Option<&mut Waiting> {
+        self.waiting.as_mut().filter(|waiting| waiting.container == container)
+    }
+
+    /// True if the last container has not passed, whether or not it still runs.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.waiting.is_some()
+    }
+
+    /// `None` once the container has passed. Each of the task's `failures` doubles the limits, so that a program that is only slow starts
+    /// eventually.
+    pub(crate) fn wait(&self, failures: u32) -> Option<StartWait> {
+        let waiting = self.waiting.as_ref()?;
+        let start_period = waiting.check.start_period;
+        let Some(evidence) = &waiting.evidence else {
+            return Some(StartWait::without_limit("waiting for an HTTP response".into()));
+        };
+        let factor = 2_u32.pow(failures.min(MAX_DOUBLINGS));
+        let deadline = (waiting.since + START_LIMIT * factor).min(evidence.since + evidence.limit() * factor);
+        let problem = evidence.describe();
+        let (message, error) = match &evidence.probe.subject {
+            Subject::Route { name, .. } if self.is_responding() => {
+                (format!("waiting for {name}: {problem}"), format!("{name} is broken: {problem}"))
+            }
+            Subject::Route { name, .. } => (
+                format!("waiting for an HTTP response for {name}: {problem}"),
+                format!("no HTTP response for {name}: {problem}"),
+            ),
+            Subject::Port(port) => (
+                format!("waiting for published port {}: {problem}", port.published),
+                format!("published port {} worked before, but {problem}", port.published),
+            ),
+        };
+        Some(StartWait {
+            message,
+            since: waiting.since,
+            start_period,
+            deadline: self.passed.is_none().then_some(deadline),
+            error: format!("{error}; {}", evidence.fix()),
+        })
+    }
+}
+
+impl Evidence {
+    /// How long it must last until the container has failed.
+    fn limit(&self) -> Duration {
+        match self.failure {
+            ProbeFailure::OtherProtocol => Duration::from_secs(15),
+            ProbeFailure::CannotProbe => CANNOT_PROBE_LIMIT * 2,
+            // An entrypoint may run a temporary server on localhost.
+            ProbeFailure::OtherAddress(_) | ProbeFailure::Closed => Duration::from_secs(60),
+            // A metrics port may open long before the main one.
+            ProbeFailure::OtherPort(_) => Duration::from_secs(150),
+            // An application that warms up, or the web server in front of it, responds with these.
+            ProbeFailure::NotListening | ProbeFailure::TimedOut | ProbeFailure::ServerError(502..=504) => {
+                START_LIMIT
+            }
+            ProbeFailure::ServerError(_) => Duration::from_secs(45),
+        }
+    }
+
+    fn describe(&self) -> String {
+        let port = self.probe.address.port();
+        match self.failure {
+            ProbeFailure::NotListening => format!("nothing listens on port {port}"),
+            ProbeFailure::OtherPort(other) => format!("the container listens on port {other}, not on {port}"),
+            ProbeFailure::OtherAddress(ip) => format!("port {port} is open only on {ip}"),
+            ProbeFailure::TimedOut => format!("requests to port {port} time out"),
+            ProbeFailure::Closed => format!("port {port} closes connections without a response"),
+            ProbeFailure::OtherProtocol => format!("port {port} responds with another protocol"),
+            ProbeFailure::ServerError(status) => {
+                format!("it responds with status {status}, unlike the previous version")
+            }
+            ProbeFailure::CannotProbe => format!("the node cannot reach port {port}"),
+        }
+    }
+
+    fn fix(&self) -> String {
+        const OR_WAIT: &str = "or set healthcheck.start_period for a slow start";
+        match (self.failure, &self.probe.subject) {
+            (ProbeFailure::OtherAddress(_), _) => "listen on 0.0.0.0".into(),
+            (ProbeFailure::CannotProbe, _) => "add a health check, which then replaces the probe".into(),
+            (ProbeFailure::ServerError(_), _) | (_, Subject::Port(_)) => {
+                format!(
+                    "fix the program, {OR_WAIT}; if this is intended, set the service label {REGRESSION_CHECK_LABEL}=false"
+                )
+            }
+            (ProbeFailure::Closed | ProbeFailure::OtherProtocol, Subject::Route { backend, .. }) => {
+                match backend {
+                    BackendProtocol::Http1 => {
+                        "serve HTTP without TLS there, or set `backend: h2c` for gRPC".into()
+                    }
+                    BackendProtocol::H2c => "serve HTTP/2 without TLS there, or remove `backend: h2c`".into(),
+                }
+            }
+            (ProbeFailure::TimedOut, _) => format!("check why the program does not respond, {OR_WAIT}"),
+            (ProbeFailure::NotListening, _) if self.probe.is_strict => {
+                format!("check why the program does not listen, {OR_WAIT}")
+            }
+            (ProbeFailure::NotListening | ProbeFailure::OtherPort(_), _) => {
+                format!("correct the route's port, {OR_WAIT}")
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

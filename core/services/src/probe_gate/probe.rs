@@ -1,0 +1,187 @@
+//! Says what a node checks at the target ports of a task, and what the result means.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
+use core::time::Duration;
+use swarm_model::typed::yes_or_no;
+use swarm_model::{
+    AssignedTask, BackendProtocol, HttpRoute, NodeAssignment, Protocol, PublishedPort,
+    REGRESSION_CHECK_LABEL, RELEASE_RUNS_LEVEL, RouteAction, Serving, routes_of_labels, stack_name,
+};
+
+/// The connection preface, and an empty SETTINGS frame (RFC 9113, section 3.4).
+const H2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+const H2_SETTINGS: u8 = 4;
+
+/// The task's address on `ingress`, if its routes have to respond. Jobs and hook steps are never the target of a route.
+fn routed_address(assigned: &NodeAssignment, task: &AssignedTask) -> Option<Ipv4Addr> {
+    let mut endpoints = task.endpoints.iter().filter_map(|id| assigned.endpoints.get(id));
+    let target = endpoints.find(|endpoint| endpoint.route_target.is_some())?;
+    target.ipv4().filter(|_| task.is_probed && assigned.settings.feature_level >= RELEASE_RUNS_LEVEL)
+}
+
+/// True if the task's containers have to pass a probe before they are ready.
+pub fn is_gated(assigned: &NodeAssignment, task: &AssignedTask) -> bool {
+    routed_address(assigned, task).is_some() || !task.must_serve.ports.is_empty()
+}
+
+fn checks_regressions(task: &AssignedTask) -> bool {
+    task.service_labels.get(REGRESSION_CHECK_LABEL).is_none_or(|value| yes_or_no(value) != Some(false))
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Probe {
+    pub address: SocketAddrV4,
+    pub(super) subject: Subject,
+    /// The task's predecessors have passed it in full. Otherwise any HTTP status will do, and a port may stay closed.
+    pub(super) is_strict: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Subject {
+    /// Stands for all routes to this port.
+    Route { name: String, backend: BackendProtocol, request: Vec<u8> },
+    /// A port of the routing mesh. Its protocol is unknown, so the node only looks for a socket.
+    Port(PublishedPort),
+}
+
+/// Why a probe has not passed in full.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProbeFailure {
+    NotListening,
+    /// The container listens on this port, which no route or published port names.
+    OtherPort(u16),
+    /// The container listens on the port, but at this address.
+    OtherAddress(IpAddr),
+    TimedOut,
+    /// The container closed the connection without a response.
+    Closed,
+    OtherProtocol,
+    /// The response has this status, which is 500 or more.
+    ServerError(u16),
+    /// The node cannot open a socket at the task's address, as with a runtime that has its own network stack.
+    CannotProbe,
+}
+
+impl Probe {
+    /// [`Self::check_response`] needs this much: an HTTP/1 status, or the header of an HTTP/2 frame.
+    pub const RESPONSE_BYTES: u64 = 12;
+
+    /// The probes of a task's routes, and in a stack also those of its ports in the routing mesh.
+    pub fn all_of(assigned: &NodeAssignment, task: &AssignedTask) -> Vec<Self> {
+        let mut probes =
+            routed_address(assigned, task).map(|ip| Self::of_routes(task, ip)).unwrap_or_default();
+        let endpoints = task.endpoints.iter().filter_map(|id| assigned.endpoints.get(id));
+        for endpoint in endpoints.filter(|_| stack_name(&task.service_labels).is_some()) {
+            let ports = endpoint.ports.iter().take(Serving::MAX_ITEMS);
+            probes.extend(ports.filter_map(|port| Some(Self::of_port(task, endpoint.ipv4()?, *port))));
+        }
+        probes
+    }
+
+    /// One probe for each target port and protocol.
+    pub(super) fn of_routes(task: &AssignedTask, ip: Ipv4Addr) -> Vec<Self> {
+        let mut probes = BTreeMap::new();
+        for route in routes_of_labels(&task.service_labels).unwrap_or_default() {
+            let RouteAction::Forward { target, backend, strip_path } = route.action else { continue };
+            let name = route.name();
+            probes.entry((target, backend)).or_insert_with(|| Self {
+                address: SocketAddrV4::new(ip, target),
+                is_strict: task.must_serve.routes.contains(&name) && checks_regressions(task),
+                subject: Subject::Route { name, backend, request: request(&route, backend, strip_path) },
+            });
+        }
+        probes.into_values().collect()
+    }
+
+    pub(super) fn of_port(task: &AssignedTask, ip: Ipv4Addr, port: PublishedPort) -> Self {
+        let is_strict = task.must_serve.has_port(&port) && checks_regressions(task);
+        Self { address: SocketAddrV4::new(ip, port.target), subject: Subject::Port(port), is_strict }
+    }
+
+    /// `None` if the node sends nothing, and calls [`Self::check_listeners`] instead.
+    pub fn request(&self) -> Option<&[u8]> {
+        match &self.subject {
+            Subject::Route { request, .. } => Some(request),
+            Subject::Port(_) => None,
+        }
+    }
+
+    pub fn protocol(&self) -> Protocol {
+        match &self.subject {
+            Subject::Route { .. } => Protocol::Tcp,
+            Subject::Port(port) => port.protocol,
+        }
+    }
+
+    /// The pause before the next attempt. It is short at first, because most programs listen at once.
+    pub fn pause(waited: Duration) -> Duration {
+        (waited / 10).clamp(Duration::from_millis(20), Duration::from_secs(1))
+    }
+
+    /// The same for a ready container, whose successors will have to serve what it does. `None` once it has had enough time to begin.
+    pub fn pause_when_ready(waited: Duration) -> Option<Duration> {
+        (waited < super::START_LIMIT).then(|| (waited / 2).max(Duration::from_millis(100)))
+    }
+
+    /// Grows with the wait, so that a server that compiles on its first request can finish.
+    pub fn timeout(waited: Duration) -> Duration {
+        waited.max(Duration::from_secs(15))
+    }
+
+    pub fn check_response(&self, start: &[u8]) -> Result<(), ProbeFailure> {
+        let is_h2 = matches!(self.subject, Subject::Route { backend: BackendProtocol::H2c, .. });
+        match start {
+            [] => Err(ProbeFailure::Closed),
+            [_, _, _, H2_SETTINGS, _, 0, 0, 0, 0, ..] if is_h2 => Ok(()),
+            [b'H', b'T', b'T', b'P', b'/', b'1', b'.', rest @ ..] if !is_h2 => match status(rest) {
+                // A server that lacks the method HEAD says nothing about its application.
+                Some(status @ (500 | 502..)) => Err(ProbeFailure::ServerError(status)),
+                Some(_) | None => Ok(()),
+            },
+            _ => Err(ProbeFailure::OtherProtocol),
+        }
+    }
+
+    /// `listeners` are the container's sockets of this probe's protocol, and `all` the task's probes.
+    pub fn check_listeners(&self, listeners: &[SocketAddr], all: &[Self]) -> Result<(), ProbeFailure> {
+        let is_reached =
+            |at: &SocketAddr| at.ip().is_unspecified() || at.ip().to_canonical() == *self.address.ip();
+        let is_open = listeners.iter().any(|at| at.port() == self.address.port() && is_reached(at));
+        if is_open { Ok(()) } else { Err(self.explain_refusal(listeners, all)) }
+    }
+
+    /// The arguments are those of [`Self::check_listeners`], from before the refused connection.
+    pub fn explain_refusal(&self, listeners: &[SocketAddr], all: &[Self]) -> ProbeFailure {
+        if let Some(same_port) = listeners.iter().find(|at| at.port() == self.address.port()) {
+            return ProbeFailure::OtherAddress(same_port.ip());
+        }
+        // The DNS resolver and debuggers listen on loopback, and every UDP client has a socket.
+        let ports = listeners.iter().filter(|at| !at.ip().is_loopback()).map(SocketAddr::port);
+        let other = ports.filter(|port| all.iter().all(|probe| probe.address.port() != *port)).min();
+        other
+            .filter(|_| self.protocol() == Protocol::Tcp)
+            .map_or(ProbeFailure::NotListening, ProbeFailure::OtherPort)
+    }
+}
+
+fn request(route: &HttpRoute, backend: BackendProtocol, strip_path: bool) -> Vec<u8> {
+    // Some servers drop requests for hosts and paths that they do not serve.
+    let host = route.host.to_string().replace('*', "www");
+    let path = if strip_path { "/" } else { route.path.as_str() };
+    match backend {
+        BackendProtocol::H2c => H2_PREFACE.to_vec(),
+        BackendProtocol::Http1 => format!(
+            "HEAD {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: swarmd-probe\r\nConnection: close\r\n\r\n"
+        )
+        .into_bytes(),
+    }
+}
+
+/// `rest` follows `HTTP/1.`, as in `1 200`.
+fn status(rest: &[u8]) -> Option<u16> {
+    core::str::from_utf8(rest.get(2..5)?).ok()?.parse().ok()
+}

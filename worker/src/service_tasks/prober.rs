@@ -1,0 +1,182 @@
+//! Probes the target ports of a task's container, and passes the results to its `ProbeGate`.
+//!
+//! A probe connects to the task's address on `ingress`, as the proxy does. It starts in the container's own namespace, because not every
+//! node has a router, and so that it crosses no network policy.
+
+use crate::context::WorkerContext;
+use crate::files::open_sockets::OpenSockets;
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use swarm_engine::api::ContainerDetails;
+use swarm_model::{AssignedTask, TaskId};
+use swarm_netns::NetNs;
+use swarm_services::{Probe, ProbeFailure, ProbeGate, is_gated};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+const DRAIN_DEADLINE: Duration = Duration::from_millis(100);
+
+/// Runs the probes in the background, so that a slow response neither blocks the task's runner nor is canceled by its steps.
+#[derive(Default)]
+pub(super) struct Prober {
+    current: Option<(ProbedContainer, AbortOnDropHandle<()>)>,
+}
+
+#[derive(Clone, PartialEq)]
+struct ProbedContainer {
+    task: TaskId,
+    id: String,
+    netns: PathBuf,
+    probes: Vec<Probe>,
+}
+
+impl Prober {
+    /// Starts or stops probing to match the task's running container. Returns true if that has passed.
+    pub(super) fn observe(
+        &mut self,
+        host: &Arc<WorkerContext>,
+        task: &AssignedTask,
+        running: Option<&ContainerDetails>,
+    ) -> bool {
+        let (probes, is_gated) = host
+            .cluster
+            .assignments
+            .read(|assigned| (Probe::all_of(assigned, task), is_gated(assigned, task)));
+        let id = running.map(|details| details.id.as_str());
+        let check = running.map(super::inspection::gate_check).unwrap_or_default();
+        with_gate(host, task.id, |gate| gate.observe(task, id, check, host.task_board.now()));
+        if let Some(id) = id.filter(|_| !is_gated) {
+            with_gate(host, task.id, |gate| gate.note_pass(id));
+        }
+        let has_passed = with_gate(host, task.id, |gate| id.is_some_and(|id| gate.has_passed(id)));
+        let Some(details) = running.filter(|_| task.wanted && !(has_passed && probes.is_empty())) else {
+            self.current = None;
+            return has_passed;
+        };
+        let netns = details.network_settings.sandbox_key.clone();
+        let wanted = ProbedContainer { task: task.id, id: details.id.clone(), netns, probes };
+        if self.current.as_ref().is_none_or(|(container, _)| *container != wanted) {
+            let probing = tokio::spawn(wanted.clone().probe(host.clone()));
+            self.current = Some((wanted, AbortOnDropHandle::new(probing)));
+        }
+        has_passed
+    }
+}
+
+fn with_gate<T>(host: &WorkerContext, task: TaskId, act: impl FnOnce(&mut ProbeGate) -> T) -> T {
+    host.task_board.with(task, |known| act(&mut known.history.probe_gate))
+}
+
+impl ProbedContainer {
+    async fn probe(self, host: Arc<WorkerContext>) {
+        if !with_gate(&host, self.task, |gate| gate.has_passed(&self.id)) {
+            self.probe_until_passed(&host).await;
+        }
+        self.find_what_it_serves(&host).await;
+    }
+
+    async fn probe_until_passed(&self, host: &WorkerContext) {
+        let board = &host.task_board;
+        let began = Instant::now();
+        for probe in &self.probes {
+            while let Err(failure) = self.attempt_and_note(host, probe, began).await {
+                if with_gate(host, self.task, |gate| {
+                    gate.has_passed(&self.id) || gate.tolerates(probe, failure)
+                }) {
+                    break;
+                }
+                if with_gate(host, self.task, |gate| gate.note_failure(&self.id, probe, failure, board.now()))
+                {
+                    board.note_container_event(&self.id);
+                }
+                sleep(Probe::pause(began.elapsed())).await;
+            }
+        }
+        with_gate(host, self.task, |gate| gate.note_pass(&self.id));
+        board.note_container_event(&self.id);
+    }
+
+    /// A ready container may open a port later, or still be warming up.
+    async fn find_what_it_serves(&self, host: &WorkerContext) {
+        let began = Instant::now();
+        let is_open = |probe: &&Probe| !with_gate(host, self.task, |gate| gate.has_served(probe));
+        while self.probes.iter().any(|probe| is_open(&probe))
+            && let Some(pause) = Probe::pause_when_ready(began.elapsed())
+        {
+            sleep(pause).await;
+            for probe in self.probes.iter().filter(is_open) {
+                if self.attempt_and_note(host, probe, began).await.is_ok() {
+                    host.task_board.note_container_event(&self.id);
+                }
+            }
+        }
+    }
+
+    async fn attempt_and_note(
+        &self,
+        host: &WorkerContext,
+        probe: &Probe,
+        began: Instant,
+    ) -> Result<(), ProbeFailure> {
+        self.attempt(probe, Probe::timeout(began.elapsed())).await?;
+        with_gate(host, self.task, |gate| gate.note_served(probe));
+        Ok(())
+    }
+
+    async fn attempt(&self, probe: &Probe, within: Duration) -> Result<(), ProbeFailure> {
+        timeout(within, self.send(probe)).await.unwrap_or(Err(ProbeFailure::TimedOut))
+    }
+
+    async fn send(&self, probe: &Probe) -> Result<(), ProbeFailure> {
+        let (socket, listeners) = match self.enter(probe).await {
+            Ok(opened) => opened,
+            Err(e) => {
+                tracing::debug!("cannot probe task {}: {e}", self.task.short());
+                return Err(ProbeFailure::CannotProbe);
+            }
+        };
+        let Some(request) = probe.request() else { return probe.check_listeners(&listeners, &self.probes) };
+        match socket.connect(probe.address.into()).await {
+            Ok(stream) => probe.check_response(&exchange(stream, request).await.unwrap_or_default()),
+            Err(e) => Err(match e.kind() {
+                io::ErrorKind::ConnectionRefused => probe.explain_refusal(&listeners, &self.probes),
+                io::ErrorKind::ConnectionReset => ProbeFailure::Closed,
+                io::ErrorKind::TimedOut => ProbeFailure::TimedOut,
+                _ => ProbeFailure::CannotProbe,
+            }),
+        }
+    }
+
+    /// Returns a socket in the container's namespace, and the addresses on which the container listens.
+    async fn enter(&self, probe: &Probe) -> io::Result<(TcpSocket, Vec<SocketAddr>)> {
+        let netns = NetNs::open(&self.netns).map_err(io::Error::other)?;
+        let (socket, open) =
+            netns.run_async(|| (TcpSocket::new_v4(), OpenSockets::read())).await.map_err(io::Error::other)?;
+        let socket = socket?;
+        // This fails unless the container has the address, so a probe never leaves the namespace.
+        socket.bind((*probe.address.ip(), 0).into())?;
+        // A target port may lie in the ephemeral range. The socket would connect to itself, and keep the program from listening.
+        let own_port = socket.local_addr()?.port();
+        if self.probes.iter().any(|probe| probe.address.port() == own_port) {
+            return Err(io::ErrorKind::AddrInUse.into());
+        }
+        let listeners = open.listeners.iter().filter(|listener| listener.protocol == probe.protocol());
+        Ok((socket, listeners.map(|listener| listener.address).collect()))
+    }
+}
+
+/// Returns the start of the response.
+async fn exchange(mut stream: TcpStream, request: &[u8]) -> io::Result<Vec<u8>> {
+    stream.write_all(request).await?;
+    let mut start = Vec::new();
+    (&mut stream).take(Probe::RESPONSE_BYTES).read_to_end(&mut start).await?;
+    // Closing with unread data would reset the connection, which servers log as an error.
+    let _ = stream.shutdown().await;
+    let _ = timeout(DRAIN_DEADLINE, tokio::io::copy(&mut stream, &mut tokio::io::sink())).await;
+    Ok(start)
+}
