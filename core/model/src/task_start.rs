@@ -37,7 +37,7 @@ pub struct Serving {
 /// Says whether a node has the memory to run a task beside its predecessor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Headroom {
-    /// Includes free swap, and the memory of the tasks that are stopping.
+    /// Includes free swap, and the memory that other updates will give back.
     pub free_bytes: u64,
     /// The most that a running task of the same service uses there; 0 if there is none.
     pub task_bytes: u64,

@@ -18,7 +18,7 @@ use crate::pace::Pace;
 use crate::place::Placer;
 use crate::prerequisites::check_prerequisites;
 use crate::rebalance::FailingNodes;
-use crate::side_by_side::{Fit, SideBySide, is_any_on_trial};
+use crate::side_by_side::{Fit, SideBySide, is_any_on_trial, is_room_borrowed, may_any_fit};
 use crate::slots::ServiceView;
 use crate::steps::Steps;
 use crate::target::Target;
@@ -93,7 +93,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
             Some((old, _)) if new.is_held => self.make_way(target, new, old)?,
             None if new.is_held => {
                 self.absent_nodes.check_likely_dependencies()?;
-                self.release(target, new)?
+                self.release(target, new).map_err(|blocked| self.with_lack_of_memory(blocked, new))?
             }
             Some((old, _)) if self.pace.has_run_for_monitor(new) => {
                 self.check_dispensable(old)?;
@@ -171,8 +171,19 @@ impl<'v, 'a> Replacer<'v, 'a> {
             )),
             // Slots that take no replica down go first, and an exit may make room.
             Fit::Never if is_any_on_trial(self.view) || (!has_room && self.is_any_stopping) => Ok(()),
+            Fit::Never if has_room && may_any_fit(self.view, held) => Ok(()),
             Fit::Never => self.make_way(target, held, old),
         }
+    }
+
+    /// No plan can foresee this reason for stopping first, so the wait names it.
+    fn with_lack_of_memory(&self, mut blocked: Blocked, held: &Task) -> Blocked {
+        if self.pace.is_side_by_side
+            && held.status.start.headroom.is_some_and(|headroom| headroom.free_bytes < headroom.task_bytes)
+        {
+            blocked.reason.push_str(", because the node lacks the free memory for both");
+        }
+        blocked
     }
 
     /// Call this after all slots have been visited. It also ends the fallbacks of a rollout that has failed.
@@ -314,10 +325,18 @@ impl<'v, 'a> Replacer<'v, 'a> {
         let stops_first = idle_evicted.is_some() || self.stops_first(target);
         let spot = self.placer.find(target, stops_first)?;
         let is_old_serving = target.tasks.is_old_serving();
-        let awaits_exits = self.is_any_stopping || !self.has_turn(target);
+        let only_gets_image = target.awaits_hook && !target.hosts_hook;
+        let awaits_exits = self.is_any_stopping || only_gets_image || !self.has_turn(target);
         if spot.needs_their_room && !stops_first && is_old_serving && awaits_exits {
             // The exit of another task may make room without taking this slot down.
             return Ok(());
+        }
+        if spot.needs_their_room && goes_beside && is_room_borrowed(self.view) {
+            return Err(Blocked::new(
+                WaitCause::Predecessor,
+                Prospect::Soon,
+                "waiting until another update has freed its room",
+            ));
         }
         let replaces = target.replaces();
         let waits_for_exit = !replaces.is_empty() && (stops_first || spot.needs_their_room);

@@ -6,7 +6,7 @@
 use crate::slots::{ServiceView, SlotView};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use swarm_model::{NodeId, Task, TaskId};
+use swarm_model::{NodeId, Service, Task, TaskId};
 use swarm_state::{State, TaskChange};
 
 /// Whether a held task can run beside its predecessor.
@@ -90,17 +90,49 @@ pub fn is_any_on_trial(view: &ServiceView<'_>) -> bool {
     })
 }
 
+/// True if a held task of another slot may yet start beside its predecessor.
+pub fn may_any_fit(view: &ServiceView<'_>, short: &Task) -> bool {
+    let needed = view.wanted.iter().flat_map(SlotView::live).map(task_bytes).max().unwrap_or_default();
+    let may_fit =
+        |task: &Task| task.status.start.headroom.is_none_or(|headroom| needed <= headroom.free_bytes);
+    view.wanted.iter().filter(|slot| slot.id != short.slot_id()).any(|slot| {
+        slot.live()
+            .any(|task| task.is_held && task.version == short.version && !view.is_lost(task) && may_fit(task))
+            && slot.live().any(Task::is_running)
+    })
+}
+
+/// True if another service has a second task with reservations in some slot, and will soon give that room back.
+pub fn is_room_borrowed(view: &ServiceView<'_>) -> bool {
+    let state = view.state;
+    let is_borrower = |service: &&Service| {
+        service.id != view.service.id && service.has_safe_defaults && !service.spec.reserved.is_none()
+    };
+    let borrows = |service: &Service, task: &Task| {
+        let is_under_way =
+            service.is_in_update() && !service.is_gated() && !(task.is_held && task.status.is_prepared);
+        (task.is_stopping() || (is_under_way && task.is_live() && has_predecessor(state, task)))
+            && !view.is_lost(task)
+    };
+    !view.service.spec.reserved.is_none()
+        && state
+            .services()
+            .filter(is_borrower)
+            .any(|service| state.tasks_of(&service.id).any(|task| borrows(service, task)))
+}
+
+fn has_predecessor(state: &State, task: &Task) -> bool {
+    let mut others = state.tasks_in(&task.service, task.slot_id());
+    others.any(|other| other.created_ms < task.created_ms && other.status.has_running_container())
+}
+
 fn task_bytes(task: &Task) -> u64 {
     task.status.start.headroom.map_or(0, |headroom| headroom.task_bytes)
 }
 
 /// A task of any service counts until its predecessor has exited.
 fn claimed_on(state: &State, node: NodeId) -> u64 {
-    let has_predecessor = |task: &Task| {
-        let mut others = state.tasks_in(&task.service, task.slot_id());
-        others.any(|other| other.created_ms < task.created_ms && other.status.has_running_container())
-    };
     let started =
         state.tasks_on(&node).filter(|task| task.is_live() && !task.is_held && task_bytes(task) > 0);
-    started.filter(|task| has_predecessor(task)).map(task_bytes).fold(0, u64::saturating_add)
+    started.filter(|task| has_predecessor(state, task)).map(task_bytes).fold(0, u64::saturating_add)
 }

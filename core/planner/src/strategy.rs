@@ -22,7 +22,12 @@ impl Strategy {
     pub fn of(state: &State, service: &Service) -> Self {
         let rules = *service.update_rules();
         let asks_for_rollback = service.spec.update.on_failure == FailureAction::Rollback;
-        let settings = UpdateSettings::of(&service.spec);
+        // Most settings show in the stored rules, which spares parsing the document.
+        let settings = match service.spec.update == UpdateRules::default() || rules == UpdateRules::default()
+        {
+            true => UpdateSettings::of(&service.spec),
+            false => UpdateSettings { has_update_config: true, ..UpdateSettings::default() },
+        };
         let given = Self {
             rules,
             has_default_pace: rules == UpdateRules::default() && !settings.has_update_config,

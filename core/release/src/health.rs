@@ -235,7 +235,8 @@ fn starting(service: &ServiceFacts) -> Work {
     let reason = delayed.map(|status| status.without_details().message).or_else(|| service.obstacle.clone());
     let text = reason.map_or_else(|| counts(service), |reason| format!("{}: {reason}", counts(service)));
     let details = delayed.map(TaskStatus::details).unwrap_or_default();
-    let has_image = |task: &TaskFacts| task.status.is_prepared || task.status.has_had_container();
+    let has_image =
+        |task: &TaskFacts| task.is_running() || task.status.is_prepared || task.status.has_had_container();
     let phase = if service.current().next().is_none() {
         ServicePhase::Waiting
     } else if !service.current().any(has_image) {

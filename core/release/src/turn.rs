@@ -146,7 +146,7 @@ impl<'r> Pass<'r> {
                 let error = format!("{} has no replicas, so its pre_start steps have not run", wait.service);
                 Turn::Unsafe(failure(FailureCause::DependencyDown, error))
             }
-            StepState::Running if self.has_reached(other, wait.until) => Turn::Now,
+            StepState::Running if self.has_reached(step, other, wait.until) => Turn::Now,
             _ => after_end(other.step, &reason(wait, other.step)),
         };
         let inherited = if other.step.kind == StepKind::Keep { other.turn.clone() } else { Turn::Now };
@@ -167,7 +167,7 @@ impl<'r> Pass<'r> {
             && !other.service.is_some_and(|service| service.is_up() || has_started(service))
     }
 
-    fn has_reached(&self, other: &Standing<'_>, until: Until) -> bool {
+    fn has_reached(&self, step: &ReleaseStep, other: &Standing<'_>, until: Until) -> bool {
         let Some(service) = other.service.filter(|_| !other.step.is_removal()) else { return false };
         match (until, &other.health) {
             (_, Some(Health::Prepared)) | (Until::Started | Until::Converged, Some(Health::Promotable)) => {
@@ -176,7 +176,12 @@ impl<'r> Pass<'r> {
             _ if service.awaits_hook => false,
             (Until::Migrated, _) => true,
             // A whole stack can be stored before scheduling resumes.
-            (Until::Started, _) => service.has_started(service.current()) || self.facts.is_scheduling_paused,
+            (Until::Started, _) if self.facts.is_scheduling_paused => true,
+            // A health check can only be waiting for a service that is down. One that works is not replaced for an unproven version.
+            (Until::Started, _) if self.facts.services.get(&step.name).is_some_and(ServiceFacts::is_up) => {
+                service.running() > 0
+            }
+            (Until::Started, _) => service.has_started(service.current()),
             (Until::Promoted, _) => !service.awaits_promotion,
             (Until::Converged | Until::Finished, _) => false,
         }

@@ -69,7 +69,7 @@ pub struct StartFindings {
     /// Also true if only the node's own check has passed so far.
     pub is_healthy: bool,
     pub has_passed_probes: bool,
-    /// It has missed its deadline because of a server error, and keeps running.
+    /// See [`crate::ProbeGate::has_regressed`].
     pub is_last_resort: bool,
 }
 

@@ -202,11 +202,6 @@ impl TaskHistory {
             || (self.start.container == container.id && self.start.lateness == Lateness::Late)
     }
 
-    /// True if the last container has missed its deadline, and keeps running.
-    pub fn is_late(&self) -> bool {
-        self.start.lateness != Lateness::InTime
-    }
-
     /// True if `next` will count this container's exit.
     pub fn is_new_end(&self, container: &Container) -> bool {
         let is_counted = self.last_attempt.as_ref().is_some_and(|attempt| attempt.container == container.id);
@@ -264,7 +259,11 @@ impl TaskHistory {
             (None, None) => self.start(task, policy, now),
         };
         let is_starting = running.is_some() && state == TaskState::Starting && task.wanted;
-        let check_output = self.start.check_output.as_ref().filter(|_| is_starting && !self.is_late());
+        let check_output = self
+            .start
+            .check_output
+            .as_ref()
+            .filter(|_| is_starting && self.start.lateness == Lateness::InTime);
         let status = TaskStatus {
             state,
             start: StartStatus {
@@ -510,8 +509,10 @@ impl TaskHistory {
         if let Some((failure, reason)) = container.fault(start_period_end.is_some() || is_spared) {
             return self.stop_broken(container, failure, reason);
         }
+        // A restart does not help a program that runs, and only does less than before.
+        let may_stop = !self.start_rules.holds_data && !self.probe_gate.has_regressed();
         let (action, state, message) = match self.probe_gate.wait(self.all_failures(task)) {
-            Some(wait) if !self.start_rules.holds_data && wait.end().is_some_and(|end| end <= now) => {
+            Some(wait) if may_stop && wait.end().is_some_and(|end| end <= now) => {
                 return self.stop_broken(container, FailureReason::NoHttpResponse, wait.error);
             }
             Some(wait) => self.wait_for_start(container, &wait, now),

@@ -259,10 +259,8 @@ impl Runner {
     fn observe_start(&mut self, task: &AssignedTask, running: Option<&ContainerDetails>) -> Option<Health> {
         let health = self.checker.observe(&self.host, &self.docker, task, running);
         let has_passed_probes = self.prober.observe(&self.host, task, running);
-        let is_last_resort = self
-            .host
-            .task_board
-            .with(task.id, |known| known.history.is_late() && known.history.probe_gate.is_responding());
+        let is_last_resort =
+            self.host.task_board.with(task.id, |known| known.history.probe_gate.has_regressed());
         let findings =
             StartFindings { is_healthy: health == Some(Health::Healthy), has_passed_probes, is_last_resort };
         self.host.readiness.set_start(task.id, findings);

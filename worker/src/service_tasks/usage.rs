@@ -5,7 +5,7 @@ use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use swarm_engine::client::stats::ContainerStats;
-use swarm_model::{AssignedTask, DnsName, Headroom, TaskId, stack_name};
+use swarm_model::{AssignedTask, DnsName, Headroom, TaskId, TaskState, UpdateRules, stack_name};
 use swarm_proto::v1;
 use swarm_services::TaskTemplate;
 use tokio::sync::Semaphore;
@@ -72,9 +72,8 @@ pub(crate) async fn task_figures(host: &WorkerContext) -> Vec<TaskFigures> {
 /// `None` if the host does not say how much memory it has.
 pub(super) async fn measure_headroom(host: &WorkerContext, held: &AssignedTask) -> Option<Headroom> {
     let deadline = Instant::now() + METRICS_DEADLINE;
-    let containers = containers(host, |task| {
-        !task.status.state.is_final() && (task.service == held.service || !task.wanted)
-    });
+    let is_counted = |task: &AssignedTask| task.service == held.service || is_temporary(task);
+    let containers = containers(host, |task| !task.status.state.is_final() && is_counted(task));
     let figures = join_all(containers.iter().map(|measured| measured.figures(host, deadline))).await;
     let mut headroom = Headroom {
         free_bytes: free_bytes(&tokio::fs::read_to_string("/proc/meminfo").await.ok()?)?,
@@ -82,13 +81,21 @@ pub(super) async fn measure_headroom(host: &WorkerContext, held: &AssignedTask) 
     };
     for (Measured { task, .. }, figures) in containers.iter().zip(figures) {
         let bytes = figures.and_then(|figures| figures.memory_bytes).unwrap_or_default();
-        if task.wanted {
+        if task.wanted && task.service == held.service {
             headroom.task_bytes = headroom.task_bytes.max(bytes);
         } else {
             headroom.free_bytes = headroom.free_bytes.saturating_add(bytes);
         }
     }
     Some(headroom)
+}
+
+/// True if the task stops, or probably still runs beside its predecessor. The scheduler counts such a pair itself, until one has exited.
+fn is_temporary(task: &AssignedTask) -> bool {
+    let is_watched =
+        swarm_os::now_ms().saturating_sub(task.status.since_ms) < UpdateRules::default().monitor_ms;
+    !task.wanted
+        || (task.status.start.headroom.is_some() && (task.status.state == TaskState::Starting || is_watched))
 }
 
 fn free_bytes(meminfo: &str) -> Option<u64> {

@@ -39,18 +39,22 @@ impl Cluster {
         self.state.endpoints().filter(|endpoint| endpoint.is_fallback).count()
     }
 
-    /// Begins an update whose held tasks report this much free memory, in units of a task.
-    fn update_with_memory(&mut self, changes: &[(&str, Value)], free_bytes: u64) {
-        let change = ServiceChange::To(Box::new(site("v2", changes)));
+    fn update_safely(&mut self, n: u64, spec: StoredSpec) {
+        let change = ServiceChange::To(Box::new(spec));
         let update = UpdateService {
-            service: id(1),
+            service: id(n),
             change,
             if_revision: None,
             same_container: Vec::new(),
             is_redeploy: true,
             release: SAFE,
         };
-        self.ask(Command::UpdateService(Box::new(update)));
+        assert!(matches!(self.ask(Command::UpdateService(Box::new(update))), Reply::Service { .. }));
+    }
+
+    /// Begins an update whose held tasks report this much free memory, in units of a task.
+    fn update_with_memory(&mut self, changes: &[(&str, Value)], free_bytes: u64) {
+        self.update_safely(1, site("v2", changes));
         self.lead();
         let start =
             StartStatus { headroom: Some(Headroom { free_bytes, task_bytes: 1 }), ..StartStatus::default() };
@@ -210,4 +214,40 @@ fn gap_of_a_single_task_is_predicted_with_its_reason() {
     let pinned =
         ("/TaskTemplate/Placement", json!({ "Constraints": ["node.hostname==h1"], "MaxReplicas": 1 }));
     assert!(reason(&[one, pinned]).contains("max_replicas_per_node"));
+}
+
+#[test]
+fn hook_does_not_take_the_room_for_starting_first() {
+    let changes = [
+        ("/Labels/swarm.pre-start", json!(r#"[{"command": ["migrate"]}]"#)),
+        ("/TaskTemplate/Placement/Constraints", json!(["node.hostname==h1"])),
+        ("/TaskTemplate/Resources", json!({ "Reservations": { "MemoryBytes": 2_u64 << 30 } })),
+    ];
+    let mut cluster = Cluster::serving(site("v1", &changes));
+    cluster.deploy_as(site("v2", &changes), SAFE);
+    cluster.end_step(0);
+    assert_eq!(cluster.settle_and_count(), (3, 4));
+    assert_eq!(cluster.images(), "v2 v2 v2");
+}
+
+#[test]
+fn only_task_waits_for_the_room_that_another_update_has_borrowed() {
+    let single = |name: &str, image| {
+        let changes = [
+            ("/Name", json!(name)),
+            ("/Mode/Replicated/Replicas", json!(1)),
+            ("/EndpointSpec/Ports", json!([{ "TargetPort": 80 }])),
+            ("/TaskTemplate/Placement/Constraints", json!(["node.hostname==h1"])),
+            ("/TaskTemplate/Resources", json!({ "Reservations": { "MemoryBytes": 5_u64 << 29 } })),
+        ];
+        site(image, &changes)
+    };
+    let mut cluster = Cluster::serving(single("shop_web", "v1"));
+    cluster.create(2, single("shop_api", "v1"));
+    cluster.settle();
+    cluster.update_safely(2, single("shop_api", "v2"));
+    cluster.lead();
+    cluster.update_safely(1, single("shop_web", "v2"));
+    assert_eq!(cluster.settle_and_count(), (1, 3));
+    assert_eq!(cluster.images(), "v2");
 }

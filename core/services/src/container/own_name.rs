@@ -30,8 +30,11 @@ pub fn health_check_calls(container: &ContainerSpec, name: &str) -> bool {
     test().chain(used.map(|(_, value)| value)).any(|text| has_word(text, name))
 }
 
+/// The path of a URL does not count.
 fn has_word(text: &str, word: &str) -> bool {
-    text.split(|c: char| !c.is_ascii_alphanumeric() && !"_.-".contains(c))
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"_.-/".contains(c));
+    words
+        .filter_map(|own| own.trim_start_matches("//").split('/').next())
         .any(|own| own.eq_ignore_ascii_case(word))
 }
 
@@ -45,5 +48,5 @@ fn only_a_whole_name_in_the_check_or_its_variables_counts() {
         health_check_calls(&container, "web")
     };
     assert!(calls("nc web 80") && calls("curl -f http://web:80/up") && calls("curl ${URL}"));
-    assert!(!calls("curl web.example.com") && !calls("curl webapp") && !calls("curl localhost"));
+    assert!(!calls("curl web.example.com") && !calls("curl webapp") && !calls("curl localhost:80/web/up"));
 }

@@ -110,10 +110,12 @@ impl ProbeGate {
         }
     }
 
-    /// True if the last container waits only because of a server error. Its other pages may work.
-    pub fn is_responding(&self) -> bool {
-        let evidence = self.waiting.as_ref().and_then(|waiting| waiting.evidence.as_ref());
-        evidence.is_some_and(|evidence| matches!(evidence.failure, ProbeFailure::ServerError(_)))
+    /// True if the last container waits only because it does less than its predecessors. Its other pages and ports may work.
+    pub fn has_regressed(&self) -> bool {
+        self.waiting
+            .as_ref()
+            .and_then(|waiting| waiting.evidence.as_ref())
+            .is_some_and(Evidence::is_regression)
     }
 
     /// Returns true if the result differs from the last one.
@@ -162,7 +164,7 @@ impl ProbeGate {
         let deadline = (waiting.since + START_LIMIT * factor).min(evidence.since + evidence.limit() * factor);
         let problem = evidence.describe();
         let (message, error) = match &evidence.probe.subject {
-            Subject::Route { name, .. } if self.is_responding() => {
+            Subject::Route { name, .. } if evidence.is_regression() => {
                 (format!("waiting for {name}: {problem}"), format!("{name} is broken: {problem}"))
             }
             Subject::Route { name, .. } => (
@@ -185,6 +187,11 @@ impl ProbeGate {
 }
 
 impl Evidence {
+    /// The routes are probed before the ports, so they have responded.
+    fn is_regression(&self) -> bool {
+        matches!(self.probe.subject, Subject::Port(_)) || matches!(self.failure, ProbeFailure::ServerError(_))
+    }
+
     /// How long it must last until the container has failed.
     fn limit(&self) -> Duration {
         match self.failure {

@@ -1,6 +1,6 @@
 //! Says what a node checks at the target ports of a task, and what the result means.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -26,6 +26,13 @@ fn routed_address(assigned: &NodeAssignment, task: &AssignedTask) -> Option<Ipv4
 /// True if the task's containers have to pass a probe before they are ready.
 pub fn is_gated(assigned: &NodeAssignment, task: &AssignedTask) -> bool {
     routed_address(assigned, task).is_some() || !task.must_serve.ports.is_empty()
+}
+
+/// Programs such as FTP and TURN servers open the ports of a range only for a session.
+fn is_in_range(port: &PublishedPort, all: &[PublishedPort]) -> bool {
+    let is_near =
+        |other: &&PublishedPort| other.protocol == port.protocol && other.target.abs_diff(port.target) <= 3;
+    BTreeSet::from_iter(all.iter().filter(is_near).map(|other| other.target)).len() > 3
 }
 
 fn checks_regressions(task: &AssignedTask) -> bool {
@@ -76,7 +83,11 @@ impl Probe {
             routed_address(assigned, task).map(|ip| Self::of_routes(task, ip)).unwrap_or_default();
         let endpoints = task.endpoints.iter().filter_map(|id| assigned.endpoints.get(id));
         for endpoint in endpoints.filter(|_| stack_name(&task.service_labels).is_some()) {
-            let ports = endpoint.ports.iter().take(Serving::MAX_ITEMS);
+            let ports = endpoint
+                .ports
+                .iter()
+                .filter(|port| !is_in_range(port, &endpoint.ports))
+                .take(Serving::MAX_ITEMS);
             probes.extend(ports.filter_map(|port| Some(Self::of_port(task, endpoint.ipv4()?, *port))));
         }
         probes
@@ -184,4 +195,15 @@ fn request(route: &HttpRoute, backend: BackendProtocol, strip_path: bool) -> Vec
 /// `rest` follows `HTTP/1.`, as in `1 200`.
 fn status(rest: &[u8]) -> Option<u16> {
     core::str::from_utf8(rest.get(2..5)?).ok()?.parse().ok()
+}
+
+#[cfg(test)]
+#[test]
+fn only_a_run_of_ports_is_a_range() {
+    let all = [21, 80, 81, 5000, 5001, 5002, 5003].map(|target| PublishedPort {
+        protocol: Protocol::Tcp,
+        published: target,
+        target,
+    });
+    assert_eq!(all.map(|port| is_in_range(&port, &all)), [false, false, false, true, true, true, true]);
 }

@@ -69,8 +69,6 @@ fn clearer_evidence_fails_sooner_but_not_in_the_start_period() {
         (ProbeFailure::OtherAddress(Ipv4Addr::LOCALHOST.into()), 60),
         (ProbeFailure::OtherPort(81), 150),
         (ProbeFailure::NotListening, 540),
-        (ProbeFailure::ServerError(500), 45),
-        (ProbeFailure::ServerError(503), 540),
     ] {
         assert_eq!(Node::default().lifetime("a", failure, 0), Some(seconds));
         let mut slow = Node::default();
@@ -175,15 +173,28 @@ fn published_port_must_be_open_at_its_new_target_if_it_was_before() {
 }
 
 #[test]
-fn container_with_data_fails_once_when_it_is_late_and_keeps_running() {
-    let mut node = Node::default();
-    node.history.start_rules.holds_data = true;
-    assert_eq!(node.lifetime("a", ProbeFailure::ServerError(500), 0), None);
-    let (_, status) = node.step("a", HEALTHY, 3_000);
-    assert_eq!((status.failure(), status.failures), (Some(FailureReason::StartTimeout), 1));
-    assert!(status.has_running_container() && node.history.probe_gate.is_responding());
-    node.history.probe_gate.note_pass("a");
-    assert_eq!(node.step("a", HEALTHY, 3_001).1.state, TaskState::Running);
+fn container_with_data_or_a_server_error_fails_once_and_keeps_running() {
+    for (holds_data, failure, seconds) in [
+        (true, ProbeFailure::NotListening, 540),
+        (false, ProbeFailure::ServerError(500), 45),
+        (false, ProbeFailure::ServerError(503), 540),
+    ] {
+        let mut node = Node::default();
+        node.history.start_rules.holds_data = holds_data;
+        node.fail_probe("a", failure, 0);
+        assert_eq!(node.history.probe_gate.has_regressed(), !holds_data);
+        let deadline = Action::WaitUntil(Duration::from_secs(seconds));
+        assert_eq!(
+            [node.step("a", HEALTHY, 1).0, node.step("a", HEALTHY, seconds).0],
+            [deadline.clone(), deadline]
+        );
+        assert!((seconds..2_000).all(|now| node.step("a", HEALTHY, now).0 == Action::Wait));
+        let (_, status) = node.step("a", HEALTHY, 2_000);
+        assert_eq!((status.failure(), status.failures), (Some(FailureReason::StartTimeout), 1));
+        assert!(status.has_running_container());
+        node.history.probe_gate.note_pass("a");
+        assert_eq!(node.step("a", HEALTHY, 2_001).1.state, TaskState::Running);
+    }
 }
 
 #[test]

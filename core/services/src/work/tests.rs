@@ -217,7 +217,7 @@ fn an_unhealthy_container_is_stopped_and_counts_as_failed() {
     assert_eq!(history.next(&task, &policy, Some(&unhealthy), SECOND).0, Action::Stop);
     let (_, status) = history.next(&task, &policy, Some(&ended("a", 137)), SECOND);
     assert_eq!(status.message, "task: non-zero exit (137): unhealthy container");
-    assert_eq!(status.output, "no answer", "that of the health check");
+    assert_eq!(status.output, "last log line / health check: no answer");
 }
 
 #[test]
@@ -351,7 +351,7 @@ fn container_that_was_paused_while_starting_gets_its_start_period_again() {
         }
         last.unwrap()
     };
-    assert_eq!(last_step(&[(interrupted, 1)]), (Action::Wait, TaskState::Starting));
+    assert_eq!(last_step(&[(interrupted, 1)]), (Action::WaitUntil(SECOND * 541), TaskState::Starting));
     assert_eq!(
         last_step(&[(interrupted, 1), (interrupted, 100), (Health::Unhealthy, 103)]),
         (Action::WaitUntil(SECOND * 160), TaskState::Starting)

@@ -32,10 +32,16 @@ pub fn duties(state: &State, service: &Service, slot: SlotId) -> Serving {
     let started = tasks.filter(|task| task.is_live() && task.status.has_had_container());
     let mut duties = started.take(MAX_COMPARED).map(passed_on).reduce(in_common).unwrap_or_default();
     duties.ports.retain(|port| service.ports.iter().any(|open| open.port.host_port() == port.host_port()));
-    // Only a new version is to blame for an error. Otherwise an outage of its database would keep a replica from returning.
     let is_update =
         service.update.as_ref().is_some_and(|update| update.phase.is_open() && !update.phase.is_rollback());
+    // Only a new version has something to prove. Any other task need only show that its program has started.
     if !is_update || service.is_restoring() {
+        let first = service
+            .ports
+            .iter()
+            .map(|open| open.port.host_port())
+            .find(|_| service.spec.route_ports().is_empty());
+        duties.ports.retain(|port| Some(port.host_port()) == first);
         duties.routes.clear();
     }
     duties

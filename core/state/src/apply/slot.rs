@@ -4,7 +4,10 @@ use super::{Step, backups, job, task};
 use crate::legacy;
 use crate::limits::MAX_SLOTS;
 use alloc::vec::Vec;
-use swarm_model::{RolloutFailure, Service, ServiceId, Slot, SlotId, SlotResult, SlotRuns, Task, TaskState};
+use swarm_model::{
+    RolloutFailure, SAFE_DEFAULTS_LEVEL, Service, ServiceId, Slot, SlotId, SlotResult, SlotRuns, Task,
+    TaskState,
+};
 
 /// Writes the records of slots and volumes when the cluster reaches `SLOTS_LEVEL`. This changes no node's assignment.
 pub fn migrate(step: &mut Step<'_>) {
@@ -58,7 +61,10 @@ pub fn follow_tasks(step: &mut Step<'_>, service: ServiceId, id: SlotId) {
     if !has_task_of_own_version && let Some(first) = live.first() {
         slot.version = first.version;
     }
-    let versions = || live.iter().map(|task| task.version).chain([slot.version, service.version]);
+    // A slot may return to the stable version while a hook runs, and must not get new attempts then.
+    let stable = service.stable_version().filter(|_| step.state.feature_level() >= SAFE_DEFAULTS_LEVEL);
+    let versions =
+        || live.iter().map(|task| task.version).chain([slot.version, service.version]).chain(stable);
     slot.runs.retain(|runs| versions().any(|version| service.container_of(version) == runs.container));
     if slot != *before {
         step.state.put_slot(slot);

@@ -1,4 +1,5 @@
 use super::*;
+use swarm_model::UpdatePhase;
 use swarm_proto::v1::TaskState;
 use swarm_release::MAX_FAILURES;
 
@@ -124,15 +125,19 @@ fn failure_names_the_node_and_the_last_log_lines() {
 #[test]
 fn rollout_is_judged_by_its_phase_and_cause() {
     for (phase, cause, is_good) in [
-        (RolloutPhase::RolledBack, RolloutCause::TaskFailed, false),
-        (RolloutPhase::RolledBack, RolloutCause::Requested, true),
-        (RolloutPhase::Paused, RolloutCause::NoSuitableNode, false),
-        (RolloutPhase::Completed, RolloutCause::TaskFailed, false),
-        (RolloutPhase::Completed, RolloutCause::Requested, true),
+        (UpdatePhase::RolledBack, RolloutCause::TaskFailed, false),
+        (UpdatePhase::RolledBack, RolloutCause::Requested, true),
+        (UpdatePhase::Paused, RolloutCause::NoSuitableNode, false),
+        (UpdatePhase::Completed, RolloutCause::TaskFailed, false),
+        (UpdatePhase::Completed, RolloutCause::Requested, true),
     ] {
         let message = "run the migration manually".to_owned();
-        let update =
-            v1::ServiceUpdate { state: phase.into(), cause: cause.into(), message, ..Default::default() };
+        let update = v1::ServiceUpdate {
+            phase: phase.to_string(),
+            cause: cause.into(),
+            message,
+            ..Default::default()
+        };
         let status = of(&v1::Service { update: Some(update), is_good, ..service() }, &[]);
         assert!(
             matches!((&status, is_good), (Status::Converged(_), true) | (Status::Failed(_), false)),
@@ -219,8 +224,11 @@ fn running_hook_names_its_step() {
 
 #[test]
 fn rollout_that_pauses_between_two_steps_fails_the_wait() {
-    let mut update = v1::ServiceUpdate { message: "no suitable node".into(), ..Default::default() };
-    update.set_state(RolloutPhase::Paused);
+    let update = v1::ServiceUpdate {
+        phase: UpdatePhase::Paused.to_string(),
+        message: "no suitable node".into(),
+        ..Default::default()
+    };
     let mut service = v1::Service { update: Some(update), ..with_hook(7, v1::HookState::Running, true) };
     hide_running_hook(&mut service);
     assert_eq!(failure(of(&service, &[])).error, "no suitable node");
