@@ -2,8 +2,7 @@
 
 use crate::group::{Consequence, consequence};
 use crate::handback::{FailedTransfer, failed_transfers};
-use crate::health::{Health, failure};
-use crate::patience::STALL_MS;
+use crate::health::{Health, STALL_MS, failure};
 use crate::turn::{Standing, Turn, standings};
 use crate::{Action, Patience, ServiceFacts, StackFacts};
 use alloc::format;

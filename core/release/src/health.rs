@@ -1,7 +1,6 @@
 //! Decides how far the service of a step has got. The planner judges rollouts and marks stable versions; this adds the results that it
 //! does not give, such as that of a new service whose tasks keep failing.
 
-use crate::patience::STALL_MS;
 use crate::takeover::{describe, unconfirmed};
 use crate::{ServiceFacts, StackFacts, TaskFacts};
 use alloc::collections::BTreeSet;
@@ -15,6 +14,8 @@ use swarm_model::{
 
 /// A service that is not stable yet has failed once one of its tasks has failed this many times.
 pub const MAX_FAILURES: u32 = 4;
+/// How long a step may make no progress. A rollout gets the same time.
+pub const STALL_MS: u64 = 10 * 60_000;
 /// A missing volume does not return by itself, but a node needs a moment to notice an import.
 const MISSING_VOLUME_MS: u64 = 10_000;
 /// A program may exit a few times until the services that it needs are up.

@@ -5,8 +5,6 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use swarm_model::StepFailure;
 
-/// A rollout gets the same time.
-pub const STALL_MS: u64 = 10 * 60_000;
 /// Bounds the memory for a message that never repeats.
 const MAX_SEEN: usize = 4_096;
 

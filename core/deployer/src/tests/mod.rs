@@ -209,6 +209,18 @@ fn service_with_rights_from_an_admin_is_read_only() {
 }
 
 #[test]
+fn default_rollback_cannot_restore_rights_from_an_admin() {
+    let mut cluster = TestCluster::new();
+    cluster.admin(Command::SetFeatureLevel { level: swarm_model::SAFE_DEFAULTS_LEVEL, leader_records: None });
+    cluster.admin(cluster.update_web(&with_bind_mount()));
+    cluster.mark_web_stable();
+    cluster.admin(cluster.update_web(&json!({})));
+    cluster.assert_denied(cluster.update_web(&with_secret("shop_key")), "could roll back");
+    cluster.mark_web_stable();
+    cluster.deployer(cluster.update_web(&with_secret("shop_key"))).unwrap();
+}
+
+#[test]
 fn retry_of_a_paused_rollout_cannot_restore_rights_from_an_admin() {
     let mut cluster = TestCluster::new();
     let with_rollback = json!({ "UpdateConfig": { "FailureAction": "rollback" } });

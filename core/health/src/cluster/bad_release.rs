@@ -51,19 +51,23 @@ pub fn lead_with_bad_releases(findings: &mut [ClusterFinding], releases: &[BadRe
 }
 
 #[cfg(test)]
-#[test]
-fn site_that_a_release_has_taken_down_comes_first_with_the_rollback() {
-    let down = |name| ClusterFinding::from(super::service_down(name, None));
-    let mut findings = [down("db"), down("shop_web")];
-    let release =
-        BadRelease { service: "shop_web".into(), release: Some(("shop".into(), 4)), has_data: false };
-    lead_with_bad_releases(&mut findings, &[release]);
-    assert!(
-        findings[0]
-            .finding
-            .what
-            .starts_with("Release 4 of stack \"shop\" has taken service \"shop_web\" down.")
-    );
-    assert!(findings[0].finding.fix.starts_with("To roll back, run `swarmctl stack rollback shop`."));
-    assert_eq!(findings[1], down("db"));
+mod tests {
+    use super::*;
+
+    #[test]
+    fn site_that_a_release_has_taken_down_comes_first_with_the_rollback() {
+        let down = |name| ClusterFinding::from(crate::cluster::service_down(name, None));
+        let mut findings = [down("db"), down("shop_web")];
+        let release =
+            BadRelease { service: "shop_web".into(), release: Some(("shop".into(), 4)), has_data: false };
+        lead_with_bad_releases(&mut findings, &[release]);
+        assert!(
+            findings[0]
+                .finding
+                .what
+                .starts_with("Release 4 of stack \"shop\" has taken service \"shop_web\" down.")
+        );
+        assert!(findings[0].finding.fix.starts_with("To roll back, run `swarmctl stack rollback shop`."));
+        assert_eq!(findings[1], down("db"));
+    }
 }

@@ -307,7 +307,7 @@ fn fix_for_failure(name: &str, host: &str, failure: Option<FailureReason>) -> St
         }
         Some(FailureReason::StartTimeout) => {
             format!(
-                "The container keeps running. If it is only slow, raise `start_period`. Check the logs with `{logs}`."
+                "The container keeps running. If it is only slow, raise its start_period. Check the logs with `{logs}`."
             )
         }
         Some(FailureReason::OutOfMemory) => {

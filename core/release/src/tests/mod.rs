@@ -2,8 +2,7 @@
 
 mod handback;
 
-use crate::health::failure;
-use crate::patience::STALL_MS;
+use crate::health::{STALL_MS, failure};
 use crate::*;
 use alloc::vec;
 use alloc::vec::Vec;

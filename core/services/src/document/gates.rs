@@ -85,6 +85,7 @@ mod tests {
             (job, "a job cannot have"),
             (on_container, "must be a service label"),
             (labeled(CANARY_LABEL, "10%"), "number of canaries"),
+            (labeled(swarm_model::REGRESSION_CHECK_LABEL, "never"), "expected true or false"),
             (hooked(r#"[{"image": "https://me:s3cr3t@a.test/b"}]"#), "step 1: ContainerSpec: the image"),
             (hooked(r#"[{"environment": ["PW={{s3cr3t}}"]}]"#), "step 1: invalid template"),
         ] {

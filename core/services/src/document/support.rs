@@ -11,9 +11,10 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use swarm_model::typed::yes_or_no;
 use swarm_model::{
     CANARY_LABEL, FailureAction, NETWORK_LABELS, NetworkLabels, NodeProperty, PRE_START_LABEL,
-    ROUTE_LABEL_PREFIX, SOCKET_LABEL, has_read_socket, misspelled_network_label,
+    REGRESSION_CHECK_LABEL, ROUTE_LABEL_PREFIX, SOCKET_LABEL, has_read_socket, misspelled_network_label,
 };
 use swarm_spec::{
     ContainerSpec, CredentialSpec, Field, INTERFACE_SYSCTLS, Isolation, Mount, MountType, Resources,
@@ -125,7 +126,13 @@ impl Findings {
     }
 
     fn check_gate_labels(&mut self, spec: &ServiceSpec) {
-        for key in [PRE_START_LABEL, CANARY_LABEL].into_iter().filter(|key| !spec.labels.contains_key(*key)) {
+        if let Some(value) =
+            spec.labels.get(REGRESSION_CHECK_LABEL).filter(|value| yes_or_no(value).is_none())
+        {
+            self.reject(&format!("label \"{REGRESSION_CHECK_LABEL}\""), value, "expected true or false");
+        }
+        let labels = [PRE_START_LABEL, CANARY_LABEL, REGRESSION_CHECK_LABEL];
+        for key in labels.into_iter().filter(|key| !spec.labels.contains_key(*key)) {
             if let Some(value) = spec.task.container.labels.get(key) {
                 self.reject(&format!("container label {key:?}"), value, NOT_A_CONTAINER_LABEL);
             }
