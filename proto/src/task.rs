@@ -162,14 +162,16 @@ fn serving_message(serving: &model::Serving) -> Option<v1::Serving> {
     (!serving.is_empty()).then(|| v1::Serving {
         ports: serving.ports.iter().map(Into::into).collect(),
         routes: serving.routes.iter().cloned().collect(),
+        listens: serving.listens,
     })
 }
 
 impl From<v1::Serving> for model::Serving {
-    fn from(v1::Serving { ports, routes }: v1::Serving) -> Self {
+    fn from(v1::Serving { ports, routes, listens }: v1::Serving) -> Self {
         Self {
             ports: ports.into_iter().filter_map(|port| port.try_into().ok()).collect(),
             routes: routes.into_iter().collect(),
+            listens,
         }
     }
 }

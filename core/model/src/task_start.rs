@@ -32,6 +32,9 @@ pub struct Serving {
     /// The routes, by host and path, whose probe gets a status below 500.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub routes: BTreeSet<String>,
+    /// The program listens on some TCP port that other containers can reach. Only for a task without routes and published ports.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub listens: bool,
 }
 
 /// Says whether a node has the memory to run a task beside its predecessor.
@@ -56,6 +59,7 @@ impl StartStatus {
         let serves = Serving {
             ports: self.serves.ports.iter().take(Serving::MAX_ITEMS).copied().collect(),
             routes: self.serves.routes.iter().take(Serving::MAX_ITEMS).map(|route| one_line(route)).collect(),
+            listens: self.serves.listens,
         };
         Self { serves, ..*self }
     }
@@ -66,7 +70,7 @@ impl Serving {
     pub const MAX_ITEMS: usize = 16;
 
     pub fn is_empty(&self) -> bool {
-        self.ports.is_empty() && self.routes.is_empty()
+        self.ports.is_empty() && self.routes.is_empty() && !self.listens
     }
 
     /// The target does not count, because a new version may listen elsewhere.

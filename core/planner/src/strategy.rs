@@ -39,7 +39,7 @@ impl Strategy {
         }
         let is_rollback = service.is_restoring()
             || service.update.as_ref().is_some_and(|update| update.phase.is_rollback());
-        let starts_first = service.spec.is_site()
+        let starts_first = state.has_visitors(service)
             && !(is_rollback && settings.has_rollback_order)
             && !shares_data(state, service, &service.spec, service.container());
         Self {

@@ -143,14 +143,18 @@ fn rollout_failure(service: &ServiceFacts, update: &ServiceUpdate) -> StepFailur
     let (error, details) = update.split_cause();
     // The details begin with the task's error. Only the task's status says whether viewers may read that.
     let mut reasons = service.tasks.iter().map(|task| task.status.without_details().describe_failure());
-    match reasons.find_map(|reason| Some((details.strip_prefix(reason.as_str())?, reason))) {
-        Some((rest, reason)) => StepFailure {
-            cause,
-            error: format!("{error}: {reason}"),
-            details: rest.trim_start_matches("; ").into(),
-        },
+    match reasons.find_map(|reason| Some((after_reason(details, &reason)?, reason))) {
+        Some((rest, reason)) => {
+            StepFailure { cause, error: format!("{error}: {reason}"), details: rest.into() }
+        }
         None => StepFailure { cause, error: error.into(), details: details.into() },
     }
+}
+
+/// `None` unless the details begin with the whole reason. That of another task may be a part of it, such as the same exit code.
+fn after_reason<'d>(details: &'d str, reason: &str) -> Option<&'d str> {
+    let rest = details.strip_prefix(reason)?;
+    rest.strip_prefix("; ").or(rest.is_empty().then_some(rest))
 }
 
 /// Applies outside of a rollout.
@@ -222,7 +226,9 @@ pub fn counts(service: &ServiceFacts) -> String {
         _ if service.next_run_ms > 0 => "scheduled".into(),
         _ if service.is_scheduled => "runs on request".into(),
         _ if service.is_job => format!("{completed} of {wanted} completed"),
-        Some(UpdatePhase::RollingBack) => format!("{running} of {wanted} rolled back"),
+        Some(UpdatePhase::RollingBack | UpdatePhase::RolledBack) => {
+            format!("{running} of {wanted} rolled back")
+        }
         Some(_) => format!("{running} of {wanted} updated"),
         None if *completed > 0 => format!("{running} of {wanted} running, {completed} completed"),
         None => format!("{running} of {wanted} running"),
@@ -299,4 +305,12 @@ fn keeps_exiting(service: &ServiceFacts) -> bool {
 pub fn unexpected_exits(status: &TaskStatus) -> u32 {
     let unexpected = status.last_attempt.as_ref().filter(|end| end.failure.is_none() && !end.is_periodic);
     unexpected.map_or(0, |end| end.number.saturating_sub(status.failures))
+}
+
+#[cfg(test)]
+#[test]
+fn exit_code_of_another_task_does_not_split_a_reason() {
+    let details = "exit (137): unhealthy; its output: a";
+    let rests = ["exit (137)", "exit (137): unhealthy", details].map(|reason| after_reason(details, reason));
+    assert_eq!(rests, [None, Some("its output: a"), Some("")]);
 }

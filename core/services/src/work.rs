@@ -506,7 +506,10 @@ impl TaskHistory {
         self.note_health(task, container);
         let start_period_end = self.repeat_start_period(&container.state, now);
         let is_spared = self.start_rules.holds_data && !self.start.has_been_healthy;
-        if let Some((failure, reason)) = container.fault(start_period_end.is_some() || is_spared) {
+        if let Some((failure, mut reason)) = container.fault(start_period_end.is_some() || is_spared) {
+            if failure == FailureReason::Unhealthy && task.has_safe_defaults && !self.start.has_been_healthy {
+                reason.push_str(" (set healthcheck.start_period for a slow start)");
+            }
             return self.stop_broken(container, failure, reason);
         }
         // A restart does not help a program that runs, and only does less than before.

@@ -46,7 +46,7 @@ fn has_taken_site_down(state: &State, service: &Service, now_ms: u64) -> bool {
     };
     is_update
         && !service.is_good
-        && service.spec.is_site()
+        && state.has_visitors(service)
         && has_earlier_container(service)
         && count_running(state, service, now_ms) == 0
         && state.tasks_of(&service.id).any(has_been_tried)

@@ -4438,6 +4438,9 @@ pub struct Serving {
     /// by host and path: those whose probe gets a status below 500
     #[prost(string, repeated, tag = "2")]
     pub routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// on some TCP port; only for a task without routes and published ports
+    #[prost(bool, tag = "3")]
+    pub listens: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Headroom {

@@ -64,6 +64,48 @@ mod slow {
     }
 
     #[test]
+    fn renamed_service_has_to_listen_on_the_port_that_it_takes_over() {
+        scenario(Setup::hosts(1), |w| {
+            let shop = Shop::form(w)?;
+            deploy(&shop, 1, "true", "", "")?.ok()?;
+            let deaf = format!(
+                "services:\n  app: {{image: {IMAGE}, init: true, command: sleep 600, ports: ['8080:80']}}\n"
+            );
+            shop.ctl(&shop.deploy_words(&deaf, "--prune --detach")?)?.ok()?;
+            eventually("the new task waits", || {
+                ensure_contains(&shop.ctl("service ps --no-trunc shop_app")?.ok()?, &["nothing listens"])
+            })
+        });
+    }
+
+    #[test]
+    fn application_behind_a_proxy_is_kept_until_its_successor_listens() {
+        scenario(Setup::hosts(1), |w| {
+            let shop = Shop::form(w)?;
+            let deploy = |version: u32, flags| {
+                let yaml = format!(
+                    "services:\n  proxy: {{image: {IMAGE}, init: true, command: nc -ll -p 80 -e nc web 80, ports: ['8080:80'], \
+                     depends_on: [web]}}\n  web: {{image: {IMAGE}, environment: [V={version}], labels: [v={version}], \
+                     command: [sh, -c, 'while [ -e /shared/hold ]; do sleep 0.1; done; exec sh /shared/serve'], \
+                     volumes: ['./shared:/shared:ro']}}\n"
+                );
+                shop.ctl(&shop.deploy_words(&yaml, flags)?)?.ok()
+            };
+            deploy(1, "")?;
+            shop.create("hold")?;
+            deploy(2, "--detach")?;
+            eventually("the new task waits", || {
+                ensure_contains(&shop.ctl("service ps --no-trunc shop_web")?.ok()?, &["nothing listens"])
+            })?;
+            shop.wait_for_versions("12")?;
+            shop.wait_until_served("1")?;
+            shop.remove("hold")?;
+            shop.ctl("stack wait shop")?.ok()?;
+            shop.wait_until_served("2")
+        });
+    }
+
+    #[test]
     fn health_check_that_calls_its_service_reaches_its_own_container() {
         scenario(Setup::hosts(1), |w| {
             let shop = Shop::form(w)?;
@@ -97,8 +139,8 @@ mod slow {
                 "--detach",
             )?;
             ensure_contains(&plan, &["its only task stops before the new one starts", "bind mount"])?;
-            eventually("it is spared", || {
-                ensure_contains(&shop.ctl("service ps --no-trunc shop_web")?.ok()?, &["may be migrating"])
+            eventually("the check has used up its retries", || {
+                ensure_contains(&shop.ctl("service ps --no-trunc shop_web")?.ok()?, &["can't connect"])
             })?;
             eventually("doctor names the release", || {
                 ensure_contains(

@@ -76,6 +76,10 @@ impl ProbedContainer {
     async fn probe(self, host: Arc<WorkerContext>) {
         if !with_gate(&host, self.task, |gate| gate.has_passed(&self.id)) {
             self.probe_until_passed(&host).await;
+            if self.relapses(&host).await {
+                host.task_board.note_container_event(&self.id);
+                self.probe_until_passed(&host).await;
+            }
         }
         self.find_what_it_serves(&host).await;
     }
@@ -99,6 +103,23 @@ impl ProbedContainer {
         }
         with_gate(host, self.task, |gate| gate.note_pass(&self.id));
         board.note_container_event(&self.id);
+    }
+
+    /// Returns true if the container has to pass again.
+    async fn relapses(&self, host: &WorkerContext) -> bool {
+        let board = &host.task_board;
+        let repeated = Vec::from_iter(self.probes.iter().filter(|probe| probe.is_repeated()));
+        while !repeated.is_empty() && with_gate(host, self.task, |gate| gate.is_on_trial(board.now())) {
+            sleep(Probe::REPEAT_EVERY).await;
+            for probe in &repeated {
+                if let Err(failure) = self.attempt(probe, Probe::timeout(Duration::ZERO)).await
+                    && with_gate(host, self.task, |gate| gate.note_relapse(failure, board.now()))
+                {
+                    return true;
+                }
+            }
+        }
+        false
     }
 
     /// A ready container may open a port later, or still be warming up.

@@ -189,7 +189,7 @@ fn one_spare_node_lets_every_task_start_first() {
 fn new_task_has_to_serve_what_the_old_ones_have_served() {
     let mut cluster = Cluster::serving(site("v1", &[]));
     let ports = [PublishedPort { protocol: Protocol::Tcp, published: 80, target: 80 }].into();
-    let serves = Serving { ports, routes: ["shop.test".into()].into() };
+    let serves = Serving { ports, routes: ["shop.test".into()].into(), listens: false };
     for task in cluster.ids_with("v1") {
         let start = StartStatus { serves: serves.clone(), ..StartStatus::default() };
         cluster.report_status(task, |status| TaskStatus { start, ..status });

@@ -1,7 +1,7 @@
 //! Keeps a new container in `Starting` until its routes respond to HTTP and it serves what its predecessors have served. Also decides when
 //! it has failed.
 //!
-//! This is not a liveness check: a container passes once. The clearer the evidence of a mistake, the sooner it fails.
+//! This is not a liveness check: a container passes once, unless a new version begins to fail in its first seconds. The clearer the evidence of a mistake, the sooner it fails.
 
 mod probe;
 
@@ -17,6 +17,8 @@ use swarm_model::{AssignedTask, BackendProtocol, REGRESSION_CHECK_LABEL, Serving
 const MAX_DOUBLINGS: u32 = 8;
 /// A container that its node cannot probe for this long is left to its health check, and fails without one.
 const CANNOT_PROBE_LIMIT: Duration = Duration::from_secs(30);
+/// A rollout keeps the old tasks this long by default.
+const TRIAL: Duration = Duration::from_secs(5);
 
 /// Times are from the clock of `TaskHistory`.
 #[derive(Debug, Clone, Default)]
@@ -25,6 +27,18 @@ pub struct ProbeGate {
     passed: Option<String>,
     waiting: Option<Waiting>,
     serves: Serving,
+    trial: Trial,
+}
+
+/// The time in which a server error closes the gate again.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Trial {
+    /// The task has not been running yet.
+    #[default]
+    Ahead,
+    Until(Duration),
+    /// There is no second one, so that occasional errors cannot hold up a rollout forever.
+    Failed,
 }
 
 /// The parts of a container's health check that matter to its gate.
@@ -54,7 +68,11 @@ impl ProbeGate {
     pub fn observe(&mut self, task: &AssignedTask, running: Option<&str>, check: GateCheck, now: Duration) {
         // The managers' record outlives the daemon, and also covers containers that an older release has started.
         let recorded = &task.status;
+        if recorded.state == TaskState::Running && self.trial == Trial::Ahead {
+            self.trial = Trial::Until(if self.passed.is_some() { now + TRIAL } else { now });
+        }
         if recorded.state == TaskState::Running
+            && self.trial != Trial::Failed
             && (self.passed.is_none() || running == Some(recorded.container.as_str()))
         {
             self.passed = Some(recorded.container.clone());
@@ -79,6 +97,24 @@ impl ProbeGate {
         self.waiting = None;
     }
 
+    pub fn is_on_trial(&self, now: Duration) -> bool {
+        match self.trial {
+            Trial::Ahead => true,
+            Trial::Until(end) => now < end,
+            Trial::Failed => false,
+        }
+    }
+
+    /// Call this when a repeated probe fails. Returns true if the container has to pass again.
+    pub fn note_relapse(&mut self, failure: ProbeFailure, now: Duration) -> bool {
+        let has_relapsed = matches!(failure, ProbeFailure::ServerError(_)) && self.is_on_trial(now);
+        if has_relapsed {
+            self.passed = None;
+            self.trial = Trial::Failed;
+        }
+        has_relapsed
+    }
+
     pub(crate) fn serves(&self) -> &Serving {
         &self.serves
     }
@@ -88,20 +124,22 @@ impl ProbeGate {
         match &probe.subject {
             Subject::Route { name, .. } => self.serves.routes.contains(name),
             Subject::Port(port) => self.serves.has_port(port),
+            Subject::AnyPort => self.serves.listens,
         }
     }
 
     pub fn note_served(&mut self, probe: &Probe) {
         match &probe.subject {
-            Subject::Route { name, .. } => self.serves.routes.insert(name.clone()),
-            Subject::Port(port) => self.serves.ports.insert(*port),
-        };
+            Subject::Route { name, .. } => self.serves.routes.extend([name.clone()]),
+            Subject::Port(port) => self.serves.ports.extend([*port]),
+            Subject::AnyPort => self.serves.listens = true,
+        }
     }
 
     /// True if a container may pass despite this failure.
     pub fn tolerates(&self, probe: &Probe, failure: ProbeFailure) -> bool {
         match (&probe.subject, failure) {
-            (Subject::Port(_), _) => !probe.is_strict,
+            (Subject::Port(_) | Subject::AnyPort, _) => !probe.is_strict,
             // The version has worked, so a later container is not to blame.
             (Subject::Route { .. }, ProbeFailure::ServerError(_)) => {
                 !probe.is_strict || self.passed.is_some()
@@ -175,6 +213,10 @@ impl ProbeGate {
                 format!("waiting for published port {}: {problem}", port.published),
                 format!("published port {} worked before, but {problem}", port.published),
             ),
+            Subject::AnyPort => (
+                format!("waiting for a port to open: {problem}"),
+                format!("the previous version had an open port, but {problem}"),
+            ),
         };
         Some(StartWait {
             message,
@@ -189,7 +231,7 @@ impl ProbeGate {
 impl Evidence {
     /// The routes are probed before the ports, so they have responded.
     fn is_regression(&self) -> bool {
-        matches!(self.probe.subject, Subject::Port(_)) || matches!(self.failure, ProbeFailure::ServerError(_))
+        self.probe.request().is_none() || matches!(self.failure, ProbeFailure::ServerError(_))
     }
 
     /// How long it must last until the container has failed.
@@ -212,6 +254,12 @@ impl Evidence {
     fn describe(&self) -> String {
         let port = self.probe.address.port();
         match self.failure {
+            ProbeFailure::NotListening if self.probe.subject == Subject::AnyPort => {
+                "nothing listens on 0.0.0.0".into()
+            }
+            ProbeFailure::CannotProbe if self.probe.subject == Subject::AnyPort => {
+                "the node cannot see its ports".into()
+            }
             ProbeFailure::NotListening => format!("nothing listens on port {port}"),
             ProbeFailure::OtherPort(other) => format!("the container listens on port {other}, not on {port}"),
             ProbeFailure::OtherAddress(ip) => format!("port {port} is open only on {ip}"),
@@ -230,7 +278,7 @@ impl Evidence {
         match (self.failure, &self.probe.subject) {
             (ProbeFailure::OtherAddress(_), _) => "listen on 0.0.0.0".into(),
             (ProbeFailure::CannotProbe, _) => "add a health check, which then replaces the probe".into(),
-            (ProbeFailure::ServerError(_), _) | (_, Subject::Port(_)) => {
+            (ProbeFailure::ServerError(_), _) | (_, Subject::Port(_) | Subject::AnyPort) => {
                 format!(
                     "fix the program, {OR_WAIT}; if this is intended, set the service label {REGRESSION_CHECK_LABEL}=false"
                 )

@@ -8,7 +8,7 @@ use core::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use core::time::Duration;
 use swarm_model::typed::yes_or_no;
 use swarm_model::{
-    AssignedTask, BackendProtocol, HttpRoute, NodeAssignment, Protocol, PublishedPort,
+    AssignedTask, BackendProtocol, Endpoint, HttpRoute, NodeAssignment, Protocol, PublishedPort,
     REGRESSION_CHECK_LABEL, RELEASE_RUNS_LEVEL, RouteAction, Serving, routes_of_labels, stack_name,
 };
 
@@ -25,7 +25,7 @@ fn routed_address(assigned: &NodeAssignment, task: &AssignedTask) -> Option<Ipv4
 
 /// True if the task's containers have to pass a probe before they are ready.
 pub fn is_gated(assigned: &NodeAssignment, task: &AssignedTask) -> bool {
-    routed_address(assigned, task).is_some() || !task.must_serve.ports.is_empty()
+    routed_address(assigned, task).is_some() || !task.must_serve.ports.is_empty() || task.must_serve.listens
 }
 
 /// Programs such as FTP and TURN servers open the ports of a range only for a session.
@@ -53,6 +53,8 @@ pub(super) enum Subject {
     Route { name: String, backend: BackendProtocol, request: Vec<u8> },
     /// A port of the routing mesh. Its protocol is unknown, so the node only looks for a socket.
     Port(PublishedPort),
+    /// Any TCP port of a task that only other containers call. It may be another one than in the last version.
+    AnyPort,
 }
 
 /// Why a probe has not passed in full.
@@ -76,19 +78,25 @@ pub enum ProbeFailure {
 impl Probe {
     /// [`Self::check_response`] needs this much: an HTTP/1 status, or the header of an HTTP/2 frame.
     pub const RESPONSE_BYTES: u64 = 12;
+    /// See [`Self::is_repeated`].
+    pub const REPEAT_EVERY: Duration = Duration::from_secs(1);
 
-    /// The probes of a task's routes, and in a stack also those of its ports in the routing mesh.
+    /// The probes of a task's routes, and in a stack also those of its ports in the routing mesh. Without either, it may listen anywhere.
     pub fn all_of(assigned: &NodeAssignment, task: &AssignedTask) -> Vec<Self> {
         let mut probes =
             routed_address(assigned, task).map(|ip| Self::of_routes(task, ip)).unwrap_or_default();
         let endpoints = task.endpoints.iter().filter_map(|id| assigned.endpoints.get(id));
-        for endpoint in endpoints.filter(|_| stack_name(&task.service_labels).is_some()) {
+        let endpoints = endpoints.filter(|_| stack_name(&task.service_labels).is_some());
+        for endpoint in endpoints.clone() {
             let ports = endpoint
                 .ports
                 .iter()
                 .filter(|port| !is_in_range(port, &endpoint.ports))
                 .take(Serving::MAX_ITEMS);
             probes.extend(ports.filter_map(|port| Some(Self::of_port(task, endpoint.ipv4()?, *port))));
+        }
+        if probes.is_empty() && !task.is_job {
+            probes.extend(endpoints.filter_map(Endpoint::ipv4).next().map(|ip| Self::of_any_port(task, ip)));
         }
         probes
     }
@@ -113,17 +121,27 @@ impl Probe {
         Self { address: SocketAddrV4::new(ip, port.target), subject: Subject::Port(port), is_strict }
     }
 
+    pub(super) fn of_any_port(task: &AssignedTask, ip: Ipv4Addr) -> Self {
+        let is_strict = task.must_serve.listens && checks_regressions(task);
+        Self { address: SocketAddrV4::new(ip, 0), subject: Subject::AnyPort, is_strict }
+    }
+
+    /// True if it is repeated while a new version is on trial.
+    pub fn is_repeated(&self) -> bool {
+        self.is_strict && matches!(self.subject, Subject::Route { backend: BackendProtocol::Http1, .. })
+    }
+
     /// `None` if the node sends nothing, and calls [`Self::check_listeners`] instead.
     pub fn request(&self) -> Option<&[u8]> {
         match &self.subject {
             Subject::Route { request, .. } => Some(request),
-            Subject::Port(_) => None,
+            Subject::Port(_) | Subject::AnyPort => None,
         }
     }
 
     pub fn protocol(&self) -> Protocol {
         match &self.subject {
-            Subject::Route { .. } => Protocol::Tcp,
+            Subject::Route { .. } | Subject::AnyPort => Protocol::Tcp,
             Subject::Port(port) => port.protocol,
         }
     }
@@ -159,6 +177,10 @@ impl Probe {
 
     /// `listeners` are the container's sockets of this probe's protocol, and `all` the task's probes.
     pub fn check_listeners(&self, listeners: &[SocketAddr], all: &[Self]) -> Result<(), ProbeFailure> {
+        if self.subject == Subject::AnyPort {
+            let is_open = listeners.iter().any(|at| !at.ip().to_canonical().is_loopback());
+            return if is_open { Ok(()) } else { Err(ProbeFailure::NotListening) };
+        }
         let is_reached =
             |at: &SocketAddr| at.ip().is_unspecified() || at.ip().to_canonical() == *self.address.ip();
         let is_open = listeners.iter().any(|at| at.port() == self.address.port() && is_reached(at));

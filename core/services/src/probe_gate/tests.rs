@@ -210,3 +210,30 @@ fn container_with_data_is_stopped_for_its_health_only_once_it_has_been_healthy()
     assert_eq!(node.step("a", HEALTHY, 2_001).1.state, TaskState::Running);
     assert_eq!(node.step("a", unhealthy(), 2_002).0, Action::Stop);
 }
+
+#[test]
+fn server_error_in_the_first_seconds_closes_the_gate_again() {
+    let error = ProbeFailure::ServerError(500);
+    for (seconds, has_relapsed) in [(14, true), (15, false)] {
+        let mut node = Node::default();
+        node.history.probe_gate.note_pass("a");
+        node.recorded = node.step("a", HEALTHY, 0).1;
+        node.step("a", HEALTHY, 10);
+        let now = Duration::from_secs(seconds);
+        assert!(!node.history.probe_gate.note_relapse(ProbeFailure::TimedOut, now));
+        assert_eq!(node.history.probe_gate.note_relapse(error, now), has_relapsed);
+        assert_eq!(node.step("a", HEALTHY, seconds).1.state == TaskState::Starting, has_relapsed);
+        node.history.probe_gate.note_pass("a");
+        assert!(!node.history.probe_gate.note_relapse(error, now));
+    }
+}
+
+#[test]
+fn task_behind_a_site_may_listen_on_any_port_that_others_can_reach() {
+    let probe = Probe::of_any_port(&crate::testing::task("{}"), Ipv4Addr::new(10, 0, 0, 2));
+    let listens = |at: &str| probe.check_listeners(&[at.parse().unwrap()], &[]).is_ok();
+    assert_eq!(
+        ["[::]:9000", "10.0.1.2:80", "127.0.0.11:53", "[::1]:80"].map(listens),
+        [true, true, false, false]
+    );
+}

@@ -134,7 +134,7 @@ impl State {
     }
 
     /// Also those through others.
-    fn all_dependencies_of<'s>(&'s self, service: &'s Service) -> Vec<&'s Service> {
+    pub(super) fn all_dependencies_of<'s>(&'s self, service: &'s Service) -> Vec<&'s Service> {
         let mut found = BTreeMap::new();
         let mut open = Vec::from([service]);
         while let Some(next) = open.pop() {

@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
     AcmeAccount, EdgeAssignment, HttpRoute, HttpSettings, Network, Node, NodeState, ROUTES_LEVEL, Scheme,
-    SecretOrConfig, SecretOrConfigKind, Service, SiteCertificate, SiteName, StoredSpec,
+    SecretOrConfig, SecretOrConfigKind, Service, ServiceId, SiteCertificate, SiteName, StoredSpec, Task,
 };
 
 /// A host that has routes.
@@ -52,11 +52,33 @@ impl State {
         routes
     }
 
+    /// True if visitors reach the service, either directly or through a site that depends on it, as with an application behind nginx.
+    pub fn has_visitors(&self, service: &Service) -> bool {
+        let listens =
+            |task: &Task| task.is_live() && (task.status.start.serves.listens || task.must_serve.listens);
+        service.spec.is_site() || (self.tasks_of(&service.id).any(listens) && self.is_behind_site(service))
+    }
+
+    /// True if a site of its stack depends on the service, perhaps through others.
+    pub(crate) fn is_behind_site(&self, service: &Service) -> bool {
+        let stack = service.stack.as_deref().unwrap_or_default();
+        let release = self.history(stack).and_then(|history| history.releases.last());
+        let names = release.into_iter().flat_map(|release| release.dependencies.keys());
+        let mut sites =
+            names.filter_map(|name| self.service_of_stack(stack, name)).filter(|one| one.spec.is_site());
+        sites.any(|site| self.all_dependencies_of(site).iter().any(|needed| needed.id == service.id))
+    }
+
+    /// The other service that serves this route of the spec, until it gives the route up.
+    pub(crate) fn holder_of(&self, service: &Service, route: &HttpRoute) -> Option<ServiceId> {
+        let mut served =
+            self.edge.iter().filter(|_| !service.route_claims.is_empty()).flat_map(|edge| &edge.routes);
+        served.find(|one| one.route.has_same_match(route) && one.service != service.id).map(|one| one.service)
+    }
+
     /// True if the service gets this route of its spec only when another one gives it up.
     pub fn is_queued(&self, service: &Service, route: &HttpRoute) -> bool {
-        let mut served = self.edge.iter().flat_map(|edge| &edge.routes);
-        !service.route_claims.is_empty()
-            && served.any(|one| one.route.has_same_match(route) && one.service != service.id)
+        self.holder_of(service, route).is_some()
     }
 
     /// A service's route as edge nodes serve it: with `https` if any route of its host has that.
