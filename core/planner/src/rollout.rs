@@ -4,6 +4,7 @@ use crate::counts::finished_slots;
 use crate::gate::is_step_running;
 use crate::obstacle::{Blocked, Prospect, WaitCause};
 use crate::revival::revival;
+use crate::side_by_side::has_lost_last_task;
 use crate::slots::{ServiceView, SlotView};
 use crate::status::SlotStatus;
 use crate::steps::Steps;
@@ -83,6 +84,10 @@ pub fn judge(view: &ServiceView<'_>, steps: &Steps<'_>, timers: &mut Timers) -> 
     let accepted_failures = (rules.accepted_failures as usize).saturating_mul(steps.statuses.len()) / MILLION;
     if tally.failed > accepted_failures && rules.on_failure != FailureAction::Continue {
         return fail(view, RolloutCause::TaskFailed, first_failure(view));
+    }
+    if has_lost_last_task(view) && rolls_back(view) && Strategy::of(view.state, service).is_side_by_side {
+        let reason = "the loss of the last running task's node before a new task was ready";
+        return fail(view, RolloutCause::NoProgress, reason.into());
     }
     if service.is_gated() {
         return judge_at_gate(view, steps, &tally, timers);
@@ -196,12 +201,14 @@ fn judge_progress(
     }
 }
 
-fn fail(view: &ServiceView<'_>, cause: RolloutCause, reason: String) -> Judgment {
-    // A rollback is never rolled back.
+/// A rollback is never rolled back.
+fn rolls_back(view: &ServiceView<'_>) -> bool {
     let is_update = view.service.update.as_ref().is_some_and(|update| !update.phase.is_rollback());
-    let rolls_back =
-        is_update && !view.service.is_restoring() && Strategy::of(view.state, view.service).rolls_back;
-    let verdict = if rolls_back { roll_back(view, reason) } else { Verdict::Pause(reason) };
+    is_update && !view.service.is_restoring() && Strategy::of(view.state, view.service).rolls_back
+}
+
+fn fail(view: &ServiceView<'_>, cause: RolloutCause, reason: String) -> Judgment {
+    let verdict = if rolls_back(view) { roll_back(view, reason) } else { Verdict::Pause(reason) };
     Judgment { verdict: Some((verdict, Some(cause))), due_in_ms: None }
 }
 

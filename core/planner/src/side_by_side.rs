@@ -90,6 +90,21 @@ pub fn is_any_on_trial(view: &ServiceView<'_>) -> bool {
     })
 }
 
+/// True if the last task that served has just been lost with its node, while its successor was starting. The stable version is then the
+/// surer way back to a working site, unless the update has changed where it may run.
+pub fn has_lost_last_task(view: &ServiceView<'_>) -> bool {
+    let service = view.service;
+    let is_new = |task: &Task| task.version == service.version;
+    let was_on_trial = |slot: &SlotView<'_>| {
+        slot.live().any(|task| !is_new(task) && task.is_running() && view.is_lost(task))
+            && slot.live().any(|task| is_new(task) && task.status.has_had_container())
+    };
+    let mut live = view.wanted.iter().flat_map(SlotView::live);
+    view.wanted.iter().any(was_on_trial)
+        && !live.any(|task| task.is_running() && (is_new(task) || !view.is_lost(task)))
+        && service.previous.as_ref().is_some_and(|stable| stable.spec.placement == service.spec.placement)
+}
+
 /// True if a held task of another slot may yet start beside its predecessor.
 pub fn may_any_fit(view: &ServiceView<'_>, short: &Task) -> bool {
     let needed = view.wanted.iter().flat_map(SlotView::live).map(task_bytes).max().unwrap_or_default();

@@ -105,6 +105,19 @@ fn one_slow_task_keeps_all_old_ones() {
 }
 
 #[test]
+fn loss_of_the_last_working_task_ends_the_trial() {
+    let one = [("/Mode/Replicated/Replicas", json!(1))];
+    let mut cluster = Cluster::serving(site("v1", &one));
+    cluster.update_with_memory(&one, 9);
+    cluster.lead();
+    let new = cluster.live(1).into_iter().find(|task| !task.is_running()).unwrap();
+    cluster.report_status(new.id, |status| TaskStatus { container: "hangs".into(), ..status });
+    cluster.lose(cluster.node_number(&cluster.tasks_with("v1")[0]));
+    cluster.run_for(MINUTE_MS);
+    assert_eq!((cluster.images().as_str(), cluster.phase().unwrap()), ("v1", UpdatePhase::RolledBack));
+}
+
+#[test]
 fn settings_data_and_dockers_client_keep_their_meaning() {
     let update_config = ("/UpdateConfig", json!({ "Parallelism": 1 }));
     for (changes, part) in

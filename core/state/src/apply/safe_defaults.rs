@@ -32,7 +32,9 @@ pub fn duties(state: &State, service: &Service, slot: SlotId) -> Serving {
         return Serving::default();
     }
     let tasks = state.tasks_in(&service.id, slot).chain(state.tasks_of(&service.id));
-    let started = tasks.filter(|task| task.is_live() && task.status.has_had_container());
+    let reports =
+        |task: &Task| state.node(&task.node).is_some_and(|node| node.features >= SAFE_DEFAULTS_LEVEL);
+    let started = tasks.filter(|task| task.is_live() && task.status.has_had_container() && reports(task));
     let mut duties = started.take(MAX_COMPARED).map(passed_on).reduce(in_common).unwrap_or_default();
     duties.ports.retain(|port| service.ports.iter().any(|open| open.port.host_port() == port.host_port()));
     duties.listens = duties.listens && !service.spec.is_site() && state.is_behind_site(service);
