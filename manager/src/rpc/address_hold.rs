@@ -7,7 +7,7 @@
 
 use crate::rpc::ManagerContext;
 use std::time::Duration;
-use swarm_model::NodeState;
+use swarm_model::{NodeState, Revision};
 use swarm_raft::RaftNode;
 use tokio::time::{Instant, sleep};
 
@@ -18,18 +18,28 @@ const POLL: Duration = Duration::from_millis(20);
 pub struct AddressHold {
     /// `None` if there is nothing to wait for.
     until: Option<Instant>,
+    /// The end of the log when the manager started.
+    last_index: Revision,
 }
 
 impl AddressHold {
     pub fn at_start(raft: &RaftNode) -> Self {
         let is_needed = !raft.is_blank() && !raft.has_proven_files();
-        Self { until: is_needed.then(|| Instant::now() + LIMIT) }
+        Self { until: is_needed.then(|| Instant::now() + LIMIT), last_index: raft.status().last_index }
+    }
+
+    /// During the hold, a node that has seen a later revision may have seen it in a history that is lost. New entries take the same numbers.
+    pub fn last_sure_revision(&self, ctx: &ManagerContext) -> Option<Revision> {
+        self.is_active(ctx).then_some(self.last_index)
+    }
+
+    fn is_active(&self, ctx: &ManagerContext) -> bool {
+        self.until.is_some_and(|until| Instant::now() < until) && ctx.raft.status().voters.len() <= 1
     }
 
     /// Waits until all nodes that should be there have registered, or until the time is up.
     pub async fn wait(&self, ctx: &ManagerContext) {
-        let Some(until) = self.until else { return };
-        while Instant::now() < until && ctx.raft.status().voters.len() <= 1 && lacks_nodes(ctx) {
+        while self.is_active(ctx) && lacks_nodes(ctx) {
             sleep(POLL).await;
         }
     }

@@ -126,11 +126,11 @@ impl Registration {
     }
 
     /// Whether the node's assignment may have endpoints that this state has lost, and the node has not listed them yet. The state
-    /// must be the cluster's newest one.
-    pub fn must_report_endpoints(&self, state: &State) -> bool {
+    /// must be the cluster's newest one. `last_sure` is set while later revisions may also belong to a lost history.
+    pub fn must_report_endpoints(&self, state: &State, last_sure: Option<Revision>) -> bool {
         let own = state.cluster().map(Cluster::lineage).unwrap_or_default();
         let may_have_lost_changes = match self.lineage.relation_to(&own) {
-            LineageRelation::Same => self.listed_at > state.revision(),
+            LineageRelation::Same => self.listed_at > last_sure.unwrap_or(state.revision()),
             // The cluster's epoch is later than the node's: the cluster was restored, or recovered by force.
             LineageRelation::Later => true,
             LineageRelation::Past | LineageRelation::OtherBranch => false,
@@ -290,17 +290,30 @@ mod tests {
     #[test]
     fn node_with_a_newer_assignment_must_report_its_endpoints() {
         let state = crate::testing::with_managers(&[1]);
-        let held = [EndpointId::from_random([5; 16])].into();
-        let node = |listed_at| Registration { listed_at, features: REPORTS_LEVEL, held, ..registration() };
+        let held = BTreeSet::from([EndpointId::from_random([5; 16])]);
+        let node = |listed_at| Registration {
+            listed_at,
+            features: REPORTS_LEVEL,
+            held: held.clone(),
+            ..registration()
+        };
         let newer: Registration = node(state.revision() + 1);
-        assert!(newer.must_report_endpoints(&state));
-        assert!(!Registration { listed_at: state.revision(), ..newer.clone() }.must_report_endpoints(&state));
+        assert!(newer.must_report_endpoints(&state, None));
+        assert!(!node(state.revision()).must_report_endpoints(&state, None));
         assert!(
-            !Registration { features: REPORTS_LEVEL - 1, ..newer.clone() }.must_report_endpoints(&state),
+            node(state.revision()).must_report_endpoints(&state, Some(state.revision() - 1)),
+            "the log has caught up"
+        );
+        assert!(
+            !Registration { features: REPORTS_LEVEL - 1, ..newer.clone() }
+                .must_report_endpoints(&state, None),
             "an older release"
         );
-        assert!(!Registration { endpoints: Some(Vec::new()), ..newer.clone() }.must_report_endpoints(&state));
-        assert!(!Registration { held: BTreeSet::new(), ..newer }.must_report_endpoints(&state));
+        assert!(
+            !Registration { endpoints: Some(Vec::new()), ..newer.clone() }
+                .must_report_endpoints(&state, None)
+        );
+        assert!(!Registration { held: BTreeSet::new(), ..newer }.must_report_endpoints(&state, None));
     }
 
     #[test]

@@ -18,7 +18,8 @@ use tonic::metadata::MetadataValue;
 
 /// Rejects the registration of a node that has to list its endpoints. The node then registers again with the list.
 pub fn ask_for_endpoints(ctx: &ManagerContext, registration: &Registration) -> Result<(), Status> {
-    if !ctx.replica.read(|state| registration.must_report_endpoints(state)) {
+    let last_sure = ctx.address_hold.last_sure_revision(ctx);
+    if !ctx.replica.read(|state| registration.must_report_endpoints(state, last_sure)) {
         return Ok(());
     }
     let mut status = Status::failed_precondition("this manager's state is older than the node's assignment");
