@@ -1,7 +1,8 @@
 //! Keeps a new container in `Starting` until its routes respond to HTTP and it serves what its predecessors have served. Also decides when
 //! it has failed.
 //!
-//! This is not a liveness check: a container passes once, unless a new version begins to fail in its first seconds. The clearer the evidence of a mistake, the sooner it fails.
+//! This is not a liveness check: a container passes once, unless a new version begins to fail in its first seconds. The clearer the
+//! evidence of a mistake, the sooner it fails.
 
 mod probe;
 
@@ -37,7 +38,7 @@ enum Trial {
     #[default]
     Ahead,
     Until(Duration),
-    /// There is no second one, so that occasional errors cannot hold up a rollout forever.
+    /// The container has relapsed. It gets no second trial, so that occasional errors cannot hold up a rollout forever.
     Failed,
 }
 

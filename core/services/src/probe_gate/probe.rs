@@ -126,7 +126,7 @@ impl Probe {
         Self { address: SocketAddrV4::new(ip, 0), subject: Subject::AnyPort, is_strict }
     }
 
-    /// True if it is repeated while a new version is on trial.
+    /// True if the node repeats this probe while a new version is on trial.
     pub fn is_repeated(&self) -> bool {
         self.is_strict && matches!(self.subject, Subject::Route { backend: BackendProtocol::Http1, .. })
     }

@@ -8,10 +8,10 @@ use alloc::string::String;
 use core::time::Duration;
 use swarm_model::{AssignedTask, FailureReason, TaskState};
 
-/// What decides how patient the node is with the last container.
+/// These facts decide how long the node waits for the last container to become ready.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct StartRules {
-    /// It may be migrating that data, so it is not stopped for being slow to start.
+    /// The container may be migrating its data, so the node does not stop it for a slow start.
     pub holds_data: bool,
     pub start_period: Duration,
 }
