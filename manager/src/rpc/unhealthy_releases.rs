@@ -4,11 +4,15 @@ use super::unhealthy_services::{has_earlier_container, unhealthy_services};
 use crate::replica::release_status;
 use swarm_health::{BadRelease, ReleaseFacts};
 use swarm_model::{
-    Release, ReleaseRun, ReleaseStep, ReleasedService, RolloutCause, Service, StackHistory, StepKind, Task,
+    Release, ReleaseResult, ReleaseRun, ReleaseStep, ReleasedService, RolloutCause, Service, StackHistory,
+    StepKind, Task, UpdatePhase,
 };
 use swarm_planner::{count_running, is_task_lost};
 use swarm_services::has_writable_data;
 use swarm_state::State;
+
+/// A site that breaks within this time after an update points at that update.
+const SUSPECT_MS: u64 = 30 * 60_000;
 
 pub fn unhealthy_releases(state: &State, now_ms: u64) -> Vec<ReleaseFacts> {
     state.histories().filter_map(|history| latest_release(state, history, now_ms)).collect()
@@ -23,15 +27,39 @@ pub fn release_notes(state: &State, now_ms: u64) -> Vec<String> {
     releases.iter().filter_map(|release| release.note(&services)).collect()
 }
 
-/// The sites that are down because their new version has not come up.
+/// The sites that are down because their new version has not come up, and then those that a recent release could explain.
 pub fn bad_releases(state: &State, now_ms: u64) -> Vec<BadRelease> {
     let sites = state.services().filter(|service| has_taken_site_down(state, service, now_ms));
-    sites
-        .map(|service| BadRelease {
-            service: service.spec.name.to_string(),
-            release: release_of_version(state, service),
-            has_data: has_writable_data(&service.spec),
-        })
+    let failed = sites.map(|service| BadRelease {
+        service: service.spec.name.to_string(),
+        release: release_of_version(state, service),
+        has_data: has_writable_data(&service.spec),
+        has_succeeded: false,
+    });
+    failed.chain(state.histories().flat_map(|history| suspected(state, history, now_ms))).collect()
+}
+
+/// The sites of a stack whose latest release has replaced containers a short time ago.
+fn suspected(state: &State, history: &StackHistory, now_ms: u64) -> Vec<BadRelease> {
+    let is_success =
+        |release: &&Release| release.result == Some(ReleaseResult::Succeeded) && release.restores.is_none();
+    let Some(latest) = history.release(history.last_number).filter(is_success) else { return Vec::new() };
+    let services =
+        || latest.services.values().filter_map(|released| Some((released, state.service(&released.id)?)));
+    let is_recent = |(released, service): &(&ReleasedService, &Service)| {
+        let update = service.update.as_ref().filter(|update| update.phase == UpdatePhase::Completed);
+        let ended_ms = update.and_then(|update| update.ended_ms).filter(|_| is_updated(state, released));
+        ended_ms.is_some_and(|ended_ms| now_ms.saturating_sub(ended_ms) < SUSPECT_MS)
+    };
+    let replaced = Vec::from_iter(services().filter(is_recent).map(|(_, service)| service));
+    let Some(release) = replaced.first().and_then(|service| release_of_version(state, service)) else {
+        return Vec::new();
+    };
+    let has_data = replaced.iter().any(|service| has_writable_data(&service.spec));
+    let sites = services().map(|(_, service)| service).filter(|service| state.has_visitors(service));
+    let names = sites.map(|site| site.spec.name.to_string());
+    names
+        .map(|service| BadRelease { service, release: Some(release.clone()), has_data, has_succeeded: true })
         .collect()
 }
 

@@ -1,22 +1,30 @@
-//! Puts a site that a new version has taken down at the top of the list, with the way back.
+//! Puts a site that a new version has taken down, or may have, at the top of the list, with the way back.
 
+use super::services::SERVICE_FAILS;
 use crate::commands::{roll_service_back, roll_stack_back, show_service_logs};
+use crate::sites::is_fault_of_program;
 use crate::{ClusterFinding, Finding, Severity};
 use alloc::format;
 use alloc::string::String;
 
-/// A site without a running task, whose new version has replaced one that worked.
+/// A site, and the new version that explains its outage.
 #[derive(Debug, Clone)]
 pub struct BadRelease {
     pub service: String,
     /// The stack and the number, if the version is from the latest release and there is an earlier one to return to.
     pub release: Option<(String, u32)>,
     pub has_data: bool,
+    /// The version has passed its rollout a short time ago, so it is only a suspect. It may be that of a service behind the site.
+    pub has_succeeded: bool,
 }
 
 impl BadRelease {
     fn explains(&self, finding: &Finding) -> bool {
-        finding.severity == Severity::Broken && finding.object == self.service && finding.node.is_none()
+        let is_of_program = finding.code == SERVICE_FAILS || is_fault_of_program(&finding.code);
+        finding.severity == Severity::Broken
+            && finding.object == self.service
+            && finding.node.is_none()
+            && (is_of_program || !self.has_succeeded)
     }
 
     fn blame(&self, finding: &mut Finding) {
@@ -32,7 +40,13 @@ impl BadRelease {
         } else {
             ""
         };
-        finding.what = format!("{cause} has taken service \"{service}\" down. {}", finding.what);
+        finding.what = match self.has_succeeded {
+            true => format!(
+                "{cause} was deployed recently, and may have broken service \"{service}\". {}",
+                finding.what
+            ),
+            false => format!("{cause} has taken service \"{service}\" down. {}", finding.what),
+        };
         finding.fix = format!(
             "To roll back, run `{command}`.{caution} To find the cause, run `{}`",
             show_service_logs(service)
@@ -58,8 +72,12 @@ mod tests {
     fn site_that_a_release_has_taken_down_comes_first_with_the_rollback() {
         let down = |name| ClusterFinding::from(crate::cluster::service_down(name, None));
         let mut findings = [down("db"), down("shop_web")];
-        let release =
-            BadRelease { service: "shop_web".into(), release: Some(("shop".into(), 4)), has_data: false };
+        let release = BadRelease {
+            service: "shop_web".into(),
+            release: Some(("shop".into(), 4)),
+            has_data: false,
+            has_succeeded: false,
+        };
         lead_with_bad_releases(&mut findings, &[release]);
         assert!(
             findings[0]
@@ -69,5 +87,26 @@ mod tests {
         );
         assert!(findings[0].finding.fix.starts_with("To roll back, run `swarmctl stack rollback shop`."));
         assert_eq!(findings[1], down("db"));
+    }
+
+    #[test]
+    fn release_that_has_succeeded_is_a_suspect_only_for_faults_of_the_program() {
+        let release = BadRelease {
+            service: "web".into(),
+            release: Some(("shop".into(), 4)),
+            has_data: false,
+            has_succeeded: true,
+        };
+        for (code, is_suspect) in [
+            ("route-server-errors", true),
+            (SERVICE_FAILS, true),
+            ("service-unplaced", false),
+            ("route-target-silent", false),
+        ] {
+            let mut findings =
+                [Finding { object: "web".into(), ..Finding::new(code, Severity::Broken) }.into()];
+            lead_with_bad_releases(&mut findings, core::slice::from_ref(&release));
+            assert_eq!(findings[0].finding.what.contains("may have broken"), is_suspect, "{code}");
+        }
     }
 }

@@ -22,6 +22,7 @@ pub use login::LoginFacts;
 pub use names::{NameCheck, NameChecks};
 use problem::Problem;
 pub use problem::RouteState;
+pub(crate) use problem::is_fault_of_program;
 pub use server_errors::RequestResult;
 use swarm_model::{HttpRoute, HttpSettings, SiteName};
 pub use target::{ConnectFailure, FIRST_START_MS, ReadyTask, RoutedService, may_serve};

@@ -54,6 +54,11 @@ impl Cause {
     }
 }
 
+/// True if a finding with this code points at the program behind a route, and not at the cluster.
+pub(crate) fn is_fault_of_program(code: &str) -> bool {
+    [Cause::TargetRefuses, Cause::ServerErrors].iter().any(|cause| cause.code() == code)
+}
+
 #[derive(Debug, Clone)]
 pub(super) struct Problem {
     /// `None` if `doctor` omits it: it passes by itself, is intended, or has a finding elsewhere.
