@@ -431,6 +431,17 @@ impl Service {
             .filter(|stable| is_unfinished && *stable != self.version)
     }
 
+    /// The stable spec, while an unfinished update with the safe defaults has to keep what that offers.
+    pub fn replaced_spec(&self) -> Option<&StoredSpec> {
+        let is_update =
+            self.update.as_ref().is_some_and(|update| !update.phase.is_rollback()) && !self.is_restoring();
+        let has_defaults =
+            self.has_safe_defaults && self.spec.update == UpdateRules::default() && self.spec.canaries == 0;
+        let stable =
+            self.previous.as_ref().filter(|_| is_update && has_defaults && self.stable_version().is_some());
+        stable.map(|stable| &*stable.spec)
+    }
+
     /// See [`Self::probed_from`].
     pub fn is_probed(&self, version: Revision) -> bool {
         self.probed_from.is_some_and(|first| self.container_of(version) >= first)

@@ -35,6 +35,9 @@ pub struct Serving {
     /// The program listens on some TCP port that other containers can reach. Only for a task without routes and published ports.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub listens: bool,
+    /// The ports without a route that respond to HTTP with a status below 500. A port of the routing mesh has its published number.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub http_ports: BTreeSet<u16>,
 }
 
 /// Says whether a node has the memory to run a task beside its predecessor.
@@ -56,12 +59,7 @@ impl StartStatus {
         if level < SAFE_DEFAULTS_LEVEL {
             return Self::default();
         }
-        let serves = Serving {
-            ports: self.serves.ports.iter().take(Serving::MAX_ITEMS).copied().collect(),
-            routes: self.serves.routes.iter().take(Serving::MAX_ITEMS).map(|route| one_line(route)).collect(),
-            listens: self.serves.listens,
-        };
-        Self { serves, ..*self }
+        Self { serves: self.serves.bounded(), ..*self }
     }
 }
 
@@ -70,7 +68,16 @@ impl Serving {
     pub const MAX_ITEMS: usize = 16;
 
     pub fn is_empty(&self) -> bool {
-        self.ports.is_empty() && self.routes.is_empty() && !self.listens
+        *self == Self::default()
+    }
+
+    pub fn bounded(&self) -> Self {
+        Self {
+            ports: self.ports.iter().take(Serving::MAX_ITEMS).copied().collect(),
+            routes: self.routes.iter().take(Serving::MAX_ITEMS).map(|route| one_line(route)).collect(),
+            listens: self.listens,
+            http_ports: self.http_ports.iter().take(Serving::MAX_ITEMS).copied().collect(),
+        }
     }
 
     /// The target does not count, because a new version may listen elsewhere.

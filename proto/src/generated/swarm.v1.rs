@@ -4441,6 +4441,9 @@ pub struct Serving {
     /// on some TCP port; only for a task without routes and published ports
     #[prost(bool, tag = "3")]
     pub listens: bool,
+    /// as clients call them: those that respond to HTTP with a status below 500
+    #[prost(uint32, repeated, tag = "4")]
+    pub http_ports: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Headroom {

@@ -106,6 +106,38 @@ mod slow {
     }
 
     #[test]
+    fn version_that_responds_with_errors_gets_no_request_in_the_mesh_or_behind_a_proxy() {
+        let proxy = format!(
+            "  proxy: {{image: {IMAGE}, init: true, command: nc -ll -p 81 -e nc web 80, ports: ['8080:81']}}\n"
+        );
+        for (ports, other) in [("ports: ['8080:80']", ""), ("", proxy.as_str())] {
+            scenario(Setup::hosts(1), |w| {
+                let shop = Shop::form(w)?;
+                let deploy = |version: u32, command: &str, flags| {
+                    let yaml = format!(
+                        "services:\n{other}  web: {{image: {IMAGE}, init: true, command: {command}, environment: [V={version}], \
+                         labels: [v={version}], volumes: ['./shared:/shared:ro'], {ports}}}\n"
+                    );
+                    shop.ctl(&shop.deploy_words(&yaml, flags)?)?.ok()
+                };
+                deploy(1, "sh /shared/serve", "")?;
+                std::fs::write(
+                    shop.path("error"),
+                    "read -r request; printf 'HTTP/1.0 500 Oops\\r\\n\\r\\n'; sleep 1",
+                )?;
+                shop.under_load(|| {
+                    deploy(2, "nc -ll -p 80 -e sh /shared/error", "--detach")?;
+                    eventually("the new task waits", || {
+                        ensure_contains(&shop.ctl("service ps --no-trunc shop_web")?.ok()?, &["status 500"])
+                    })?;
+                    shop.wait_for_versions("12")?;
+                    shop.wait_until_served("1")
+                })
+            });
+        }
+    }
+
+    #[test]
     fn health_check_that_calls_its_service_reaches_its_own_container() {
         scenario(Setup::hosts(1), |w| {
             let shop = Shop::form(w)?;

@@ -2,6 +2,7 @@
 
 use super::bounded::read_at_most;
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::path::Path;
 use swarm_health::sandbox::Listener;
 use swarm_kernel::OpenSocket;
@@ -24,6 +25,11 @@ impl OpenSockets {
             // Then every socket at `::` counts as one that takes IPv4 too, as most do.
             Err(_) => Self { listeners: in_tables(), ipv6_only: BTreeSet::new() },
         }
+    }
+
+    pub fn addresses(&self, protocol: Protocol) -> Vec<SocketAddr> {
+        let listeners = self.listeners.iter().filter(|listener| listener.protocol == protocol);
+        listeners.map(|listener| listener.address).collect()
     }
 
     fn of(sockets: &[OpenSocket]) -> Self {
@@ -56,7 +62,7 @@ fn in_tables() -> Vec<Listener> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::net::{SocketAddr, TcpListener, UdpSocket};
+    use std::net::{TcpListener, UdpSocket};
 
     /// Another socket at `::` with the same port may take IPv4.
     #[test]

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::api::ContainerDetails;
-use swarm_model::{AssignedTask, TaskId};
+use swarm_model::{AssignedTask, Protocol, TaskId};
 use swarm_netns::NetNs;
 use swarm_services::{Probe, ProbeFailure, ProbeGate, is_gated};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -33,6 +33,7 @@ struct ProbedContainer {
     id: String,
     netns: PathBuf,
     probes: Vec<Probe>,
+    may_guess: bool,
 }
 
 impl Prober {
@@ -59,7 +60,8 @@ impl Prober {
             return has_passed;
         };
         let netns = details.network_settings.sandbox_key.clone();
-        let wanted = ProbedContainer { task: task.id, id: details.id.clone(), netns, probes };
+        let may_guess = Probe::may_guess(task);
+        let wanted = ProbedContainer { task: task.id, id: details.id.clone(), netns, probes, may_guess };
         if self.current.as_ref().is_none_or(|(container, _)| *container != wanted) {
             let probing = tokio::spawn(wanted.clone().probe(host.clone()));
             self.current = Some((wanted, AbortOnDropHandle::new(probing)));
@@ -81,7 +83,7 @@ impl ProbedContainer {
                 self.probe_until_passed(&host).await;
             }
         }
-        self.find_what_it_serves(&host).await;
+        tokio::join!(self.find_what_it_serves(&host), self.find_http_ports(&host));
     }
 
     async fn probe_until_passed(&self, host: &WorkerContext) {
@@ -138,6 +140,38 @@ impl ProbedContainer {
         }
     }
 
+    /// A port that turns out to have another protocol gets only one request.
+    async fn find_http_ports(&self, host: &WorkerContext) {
+        let began = Instant::now();
+        let mut ruled_out = Vec::new();
+        while self.may_guess
+            && let Some(pause) = Probe::pause_when_ready(began.elapsed())
+        {
+            sleep(pause).await;
+            let mut may_find_more = with_gate(host, self.task, |gate| gate.may_open_port(&self.probes));
+            for guess in self.http_guesses().await {
+                if ruled_out.contains(&guess.address)
+                    || with_gate(host, self.task, |gate| gate.has_served(&guess))
+                {
+                    continue;
+                }
+                match self.attempt_and_note(host, &guess, began).await {
+                    Ok(()) => host.task_board.note_container_event(&self.id),
+                    Err(failure) if failure.rules_out_http() => ruled_out.push(guess.address),
+                    Err(_) => may_find_more = true,
+                }
+            }
+            if !may_find_more {
+                break;
+            }
+        }
+    }
+
+    async fn http_guesses(&self) -> Vec<Probe> {
+        let open = self.in_namespace(OpenSockets::read).await;
+        open.map(|open| Probe::http_guesses(&self.probes, &open.addresses(Protocol::Tcp))).unwrap_or_default()
+    }
+
     async fn attempt_and_note(
         &self,
         host: &WorkerContext,
@@ -175,9 +209,7 @@ impl ProbedContainer {
 
     /// Returns a socket in the container's namespace, and the addresses on which the container listens.
     async fn enter(&self, probe: &Probe) -> io::Result<(TcpSocket, Vec<SocketAddr>)> {
-        let netns = NetNs::open(&self.netns).map_err(io::Error::other)?;
-        let (socket, open) =
-            netns.run_async(|| (TcpSocket::new_v4(), OpenSockets::read())).await.map_err(io::Error::other)?;
+        let (socket, open) = self.in_namespace(|| (TcpSocket::new_v4(), OpenSockets::read())).await?;
         let socket = socket?;
         // This fails unless the container has the address, so a probe never leaves the namespace.
         socket.bind((*probe.address.ip(), 0).into())?;
@@ -186,8 +218,11 @@ impl ProbedContainer {
         if self.probes.iter().any(|probe| probe.address.port() == own_port) {
             return Err(io::ErrorKind::AddrInUse.into());
         }
-        let listeners = open.listeners.iter().filter(|listener| listener.protocol == probe.protocol());
-        Ok((socket, listeners.map(|listener| listener.address).collect()))
+        Ok((socket, open.addresses(probe.protocol())))
+    }
+
+    async fn in_namespace<T: Send + 'static>(&self, work: fn() -> T) -> io::Result<T> {
+        NetNs::open(&self.netns).map_err(io::Error::other)?.run_async(work).await.map_err(io::Error::other)
     }
 }
 

@@ -5,6 +5,7 @@
 //! evidence of a mistake, the sooner it fails.
 
 mod probe;
+mod usual_ports;
 
 pub use probe::{Probe, ProbeFailure, is_gated};
 
@@ -126,7 +127,18 @@ impl ProbeGate {
             Subject::Route { name, .. } => self.serves.routes.contains(name),
             Subject::Port(port) => self.serves.has_port(port),
             Subject::AnyPort => self.serves.listens,
+            Subject::Http(port) => self.serves.http_ports.contains(port),
         }
+    }
+
+    /// True if the program may yet open a port for HTTP. `all` are the task's probes.
+    pub fn may_open_port(&self, all: &[Probe]) -> bool {
+        all.iter().any(|probe| match probe.subject {
+            Subject::Port(_) => !self.has_served(probe),
+            // A port for metrics may open long before the main one.
+            Subject::AnyPort => self.serves.http_ports.is_empty(),
+            Subject::Route { .. } | Subject::Http(_) => false,
+        })
     }
 
     pub fn note_served(&mut self, probe: &Probe) {
@@ -134,6 +146,7 @@ impl ProbeGate {
             Subject::Route { name, .. } => self.serves.routes.extend([name.clone()]),
             Subject::Port(port) => self.serves.ports.extend([*port]),
             Subject::AnyPort => self.serves.listens = true,
+            Subject::Http(port) => self.serves.http_ports.extend([*port]),
         }
     }
 
@@ -142,7 +155,7 @@ impl ProbeGate {
         match (&probe.subject, failure) {
             (Subject::Port(_) | Subject::AnyPort, _) => !probe.is_strict,
             // The version has worked, so a later container is not to blame.
-            (Subject::Route { .. }, ProbeFailure::ServerError(_)) => {
+            (Subject::Http(_), _) | (Subject::Route { .. }, ProbeFailure::ServerError(_)) => {
                 !probe.is_strict || self.passed.is_some()
             }
             (Subject::Route { .. }, _) => false,
@@ -214,6 +227,10 @@ impl ProbeGate {
                 format!("waiting for published port {}: {problem}", port.published),
                 format!("published port {} worked before, but {problem}", port.published),
             ),
+            Subject::Http(port) => (
+                format!("waiting for HTTP on port {port}: {problem}"),
+                format!("HTTP on port {port} is broken: {problem}"),
+            ),
             Subject::AnyPort => (
                 format!("waiting for a port to open: {problem}"),
                 format!("the previous version had an open port, but {problem}"),
@@ -232,7 +249,8 @@ impl ProbeGate {
 impl Evidence {
     /// The routes are probed before the ports, so they have responded.
     fn is_regression(&self) -> bool {
-        self.probe.request().is_none() || matches!(self.failure, ProbeFailure::ServerError(_))
+        !matches!(self.probe.subject, Subject::Route { .. })
+            || matches!(self.failure, ProbeFailure::ServerError(_))
     }
 
     /// How long it must last until the container has failed.
@@ -279,7 +297,8 @@ impl Evidence {
         match (self.failure, &self.probe.subject) {
             (ProbeFailure::OtherAddress(_), _) => "listen on 0.0.0.0".into(),
             (ProbeFailure::CannotProbe, _) => "add a health check, which then replaces the probe".into(),
-            (ProbeFailure::ServerError(_), _) | (_, Subject::Port(_) | Subject::AnyPort) => {
+            (ProbeFailure::ServerError(_), _)
+            | (_, Subject::Port(_) | Subject::AnyPort | Subject::Http(_)) => {
                 format!(
                     "fix the program, {OR_WAIT}; if this is intended, set the service label {REGRESSION_CHECK_LABEL}=false"
                 )

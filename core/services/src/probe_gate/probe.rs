@@ -1,5 +1,6 @@
 //! Says what a node checks at the target ports of a task, and what the result means.
 
+use super::usual_ports::is_usual_for_http;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -15,6 +16,9 @@ use swarm_model::{
 /// The connection preface, and an empty SETTINGS frame (RFC 9113, section 3.4).
 const H2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 const H2_SETTINGS: u8 = 4;
+/// For a port without a route. Applications that check the host are most likely to allow this one.
+const ROOT_REQUEST: &[u8] =
+    b"HEAD / HTTP/1.1\r\nHost: localhost\r\nUser-Agent: swarmd-probe\r\nConnection: close\r\n\r\n";
 
 /// The task's address on `ingress`, if its routes have to respond. Jobs and hook steps are never the target of a route.
 fn routed_address(assigned: &NodeAssignment, task: &AssignedTask) -> Option<Ipv4Addr> {
@@ -51,10 +55,12 @@ pub struct Probe {
 pub(super) enum Subject {
     /// Stands for all routes to this port.
     Route { name: String, backend: BackendProtocol, request: Vec<u8> },
-    /// A port of the routing mesh. Its protocol is unknown, so the node only looks for a socket.
+    /// A port of the routing mesh. The node only looks for a socket.
     Port(PublishedPort),
     /// Any TCP port of a task that only other containers call. It may be another one than in the last version.
     AnyPort,
+    /// A port without a route on which the program responds to HTTP, or is likely to. See [`Serving::http_ports`] for the number.
+    Http(u16),
 }
 
 /// Why a probe has not passed in full.
@@ -73,6 +79,13 @@ pub enum ProbeFailure {
     ServerError(u16),
     /// The node cannot open a socket at the task's address, as with a runtime that has its own network stack.
     CannotProbe,
+}
+
+impl ProbeFailure {
+    /// True if the program does not speak HTTP on the port, so that it should get no further request.
+    pub fn rules_out_http(self) -> bool {
+        matches!(self, Self::Closed | Self::OtherProtocol)
+    }
 }
 
 impl Probe {
@@ -98,7 +111,53 @@ impl Probe {
         if probes.is_empty() && !task.is_job {
             probes.extend(endpoints.filter_map(Endpoint::ipv4).next().map(|ip| Self::of_any_port(task, ip)));
         }
+        let of_http = Vec::from_iter(probes.iter().flat_map(|probe| probe.http_duties(task)));
+        probes.extend(of_http);
         probes
+    }
+
+    /// The probes of those ports that this one stands for, and on which the task's predecessors have responded to HTTP.
+    pub(super) fn http_duties(&self, task: &AssignedTask) -> Vec<Self> {
+        let known = task.must_serve.http_ports.iter().copied().filter(|_| self.is_strict);
+        known
+            .filter_map(|number| self.for_http(number))
+            .map(|probe| Self { is_strict: true, ..probe })
+            .collect()
+    }
+
+    /// True if the node may find out whether the task's ports respond to HTTP.
+    pub fn may_guess(task: &AssignedTask) -> bool {
+        task.has_safe_defaults && checks_regressions(task)
+    }
+
+    /// The probes of those open ports that are likely to respond to HTTP, and get no request from `all` the task's probes.
+    pub fn http_guesses(all: &[Self], listeners: &[SocketAddr]) -> Vec<Self> {
+        let open = BTreeSet::from_iter(listeners.iter().map(SocketAddr::port));
+        let guesses_of = |probe: &Self| match probe.subject {
+            Subject::Port(port) => Vec::from_iter(probe.for_http(port.published)),
+            _ => open.iter().filter_map(|port| probe.for_http(*port)).collect(),
+        };
+        let is_likely =
+            |guess: &Self| guess.subject == Subject::Http(80) || is_usual_for_http(guess.address.port());
+        let is_new = |guess: &Self| {
+            all.iter().all(|probe| probe.request().is_none() || probe.address != guess.address)
+        };
+        let guesses = all.iter().flat_map(guesses_of).filter(is_likely).filter(is_new);
+        guesses
+            .filter(|guess| guess.check_listeners(listeners, all).is_ok())
+            .take(Serving::MAX_ITEMS)
+            .collect()
+    }
+
+    /// `None` unless this probe stands for the TCP port that clients call by this number.
+    fn for_http(&self, number: u16) -> Option<Self> {
+        let target = match self.subject {
+            Subject::Port(port) if port.published == number && port.protocol == Protocol::Tcp => port.target,
+            Subject::AnyPort => number,
+            _ => return None,
+        };
+        let address = SocketAddrV4::new(*self.address.ip(), target);
+        Some(Self { address, subject: Subject::Http(number), is_strict: false })
     }
 
     /// One probe for each target port and protocol.
@@ -128,20 +187,25 @@ impl Probe {
 
     /// True if the node repeats this probe while a new version is on trial.
     pub fn is_repeated(&self) -> bool {
-        self.is_strict && matches!(self.subject, Subject::Route { backend: BackendProtocol::Http1, .. })
+        self.is_strict
+            && matches!(
+                self.subject,
+                Subject::Route { backend: BackendProtocol::Http1, .. } | Subject::Http(_)
+            )
     }
 
     /// `None` if the node sends nothing, and calls [`Self::check_listeners`] instead.
     pub fn request(&self) -> Option<&[u8]> {
         match &self.subject {
             Subject::Route { request, .. } => Some(request),
+            Subject::Http(_) => Some(ROOT_REQUEST),
             Subject::Port(_) | Subject::AnyPort => None,
         }
     }
 
     pub fn protocol(&self) -> Protocol {
         match &self.subject {
-            Subject::Route { .. } | Subject::AnyPort => Protocol::Tcp,
+            Subject::Route { .. } | Subject::AnyPort | Subject::Http(_) => Protocol::Tcp,
             Subject::Port(port) => port.protocol,
         }
     }

@@ -237,3 +237,40 @@ fn task_behind_a_site_may_listen_on_any_port_that_others_can_reach() {
         [true, true, false, false]
     );
 }
+
+#[test]
+fn only_open_ports_that_are_usual_for_http_get_a_request() {
+    let task = crate::testing::task("{}");
+    let ip = Ipv4Addr::new(10, 0, 0, 2);
+    let listeners =
+        ["[::]:8000", "0.0.0.0:6379", "0.0.0.0:7000", "127.0.0.1:8080"].map(|at| at.parse().unwrap());
+    let guesses = |all: &[Probe]| {
+        Vec::from_iter(Probe::http_guesses(all, &listeners).iter().map(|one| one.address.port()))
+    };
+    let published = |published, target| {
+        Probe::of_port(&task, ip, PublishedPort { protocol: Protocol::Tcp, published, target })
+    };
+    assert_eq!(guesses(&[Probe::of_any_port(&task, ip)]), [8000]);
+    assert_eq!(
+        guesses(&[published(1, 8000), published(8001, 6379), published(80, 7000), published(2, 3000)]),
+        [8000, 7000]
+    );
+    assert!(guesses(&[probes(&["a.test:8000"]).remove(0), published(1, 8000)]).is_empty());
+}
+
+#[test]
+fn port_that_responded_to_http_has_to_do_so_at_its_new_target() {
+    let port = PublishedPort { protocol: Protocol::Tcp, published: 8080, target: 7000 };
+    let mut task = crate::testing::task("{}");
+    task.must_serve.ports.insert(port);
+    let duties = |task: &AssignedTask| Probe::of_port(task, Ipv4Addr::LOCALHOST, port).http_duties(task);
+    assert_eq!(duties(&task), []);
+    task.must_serve.http_ports.insert(8080);
+    let probe = duties(&task).remove(0);
+    assert_eq!(probe.address.port(), 7000);
+    for failure in [ProbeFailure::ServerError(500), ProbeFailure::TimedOut] {
+        assert!(!ProbeGate::default().tolerates(&probe, failure));
+    }
+    task.service_labels = Arc::new([(REGRESSION_CHECK_LABEL.into(), "false".into())].into());
+    assert_eq!(duties(&task), []);
+}

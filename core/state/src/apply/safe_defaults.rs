@@ -4,9 +4,7 @@ use super::Step;
 use crate::{ReleasePart, State};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use swarm_model::{
-    Endpoint, HttpRoute, PublishedPort, SAFE_DEFAULTS_LEVEL, Service, Serving, SlotId, Task, TaskId,
-};
+use swarm_model::{Endpoint, HttpRoute, SAFE_DEFAULTS_LEVEL, Service, Serving, SlotId, Task, TaskId};
 
 /// Placing a task compares only so many others, so that it costs the same in a large service.
 const MAX_COMPARED: usize = 8;
@@ -37,7 +35,7 @@ pub fn duties(state: &State, service: &Service, slot: SlotId) -> Serving {
     let started = tasks.filter(|task| task.is_live() && task.status.has_had_container() && reports(task));
     let mut duties = started.take(MAX_COMPARED).map(passed_on).reduce(in_common).unwrap_or_default();
     duties.ports.retain(|port| service.ports.iter().any(|open| open.port.host_port() == port.host_port()));
-    duties.listens = duties.listens && !service.spec.is_site() && state.is_behind_site(service);
+    duties.listens &= !service.spec.is_site();
     let is_update =
         service.update.as_ref().is_some_and(|update| update.phase.is_open() && !update.phase.is_rollback());
     // Only a new version has something to prove. Any other task need only show that its program has started.
@@ -46,16 +44,21 @@ pub fn duties(state: &State, service: &Service, slot: SlotId) -> Serving {
         let first = first.map(|open| open.port.host_port());
         duties.ports.retain(|port| Some(port.host_port()) == first);
         duties.routes.clear();
+        duties.http_ports.clear();
+        duties.listens = duties.listens && state.has_visitors(service);
     }
-    duties.ports.extend(ports_of_holders(state, service));
+    for held in served_by_holders(state, service).into_iter().filter(|held| !held.ports.is_empty()) {
+        duties.ports.extend(&held.ports);
+        duties.http_ports.extend(&held.http_ports);
+    }
     let taken = service.spec.routes.iter().filter(|route| holder_serves(state, service, route));
     duties.routes.extend(taken.take(Serving::MAX_ITEMS).map(HttpRoute::name));
-    duties
+    duties.bounded()
 }
 
-/// The ports that are served by the services from which the open release transfers something to this one. A node ignores those that its
-/// task does not publish. The holders may be gone when a task gets the ports, so the task that was prepared before passes them on.
-fn ports_of_holders(state: &State, service: &Service) -> Vec<PublishedPort> {
+/// What is served by the services from which the open release transfers something to this one. A node ignores the ports that its task
+/// does not publish. The holders may be gone when a task gets the ports, so the task that was prepared before passes them on.
+fn served_by_holders<'s>(state: &'s State, service: &Service) -> Vec<&'s Serving> {
     let steps = state.release_involving(service).into_iter().flat_map(|(_, run)| &run.steps);
     let own = steps.filter(|step| step.name == service.spec.name.as_str());
     let holders = Vec::from_iter(own.flat_map(|step| &step.takes_from));
@@ -66,8 +69,7 @@ fn ports_of_holders(state: &State, service: &Service) -> Vec<PublishedPort> {
     let present = holders.into_iter().filter_map(|name| state.service_of_stack(stack, name));
     let serving = present.filter_map(|holder| state.tasks_of(&holder.id).find(|task| task.is_running()));
     let prepared = state.tasks_of(&service.id).find(|task| task.is_held);
-    let all = serving.map(|task| &task.status.start.serves).chain(prepared.map(|task| &task.must_serve));
-    all.flat_map(|serving| &serving.ports).take(Serving::MAX_ITEMS).copied().collect()
+    serving.map(|task| &task.status.start.serves).chain(prepared.map(|task| &task.must_serve)).collect()
 }
 
 /// True if the service is to take the route from another one, which serves it without errors.
@@ -84,6 +86,7 @@ fn passed_on(task: &Task) -> Serving {
         serving.ports.extend(&task.must_serve.ports);
         serving.routes.extend(task.must_serve.routes.iter().cloned());
         serving.listens |= task.must_serve.listens;
+        serving.http_ports.extend(&task.must_serve.http_ports);
     }
     serving
 }
@@ -92,6 +95,7 @@ fn in_common(mut one: Serving, other: Serving) -> Serving {
     one.ports.retain(|port| other.has_port(port));
     one.routes.retain(|route| other.routes.contains(route));
     one.listens &= other.listens;
+    one.http_ports.retain(|port| other.http_ports.contains(port));
     one
 }
 

@@ -12,9 +12,9 @@ use swarm_model::{
 impl State {
     /// The secrets that routes name in `basic_auth`, also queued routes and those of outgoing tasks.
     pub fn login_secrets(&self) -> impl Iterator<Item = &SecretOrConfig> {
-        let routes = self
-            .routed_services()
-            .flat_map(|service| service.spec.routes.iter().chain(self.outgoing_logins(service)));
+        let outgoing = |service| self.outgoing_logins(service).chain(self.outgoing_routes(service));
+        let routes =
+            self.routed_services().flat_map(|service| service.spec.routes.iter().chain(outgoing(service)));
         let names: BTreeSet<&String> = routes.filter_map(|route| route.basic_auth.as_ref()).collect();
         names.into_iter().filter_map(|name| self.secret_named(name))
     }

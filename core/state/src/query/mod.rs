@@ -16,6 +16,7 @@ pub mod secrets_and_configs;
 pub mod services;
 pub mod sites;
 mod slots;
+mod visitors;
 mod volume_moves;
 mod volumes;
 

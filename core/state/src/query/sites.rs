@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
     AcmeAccount, EdgeAssignment, HttpRoute, HttpSettings, Network, Node, NodeState, ROUTES_LEVEL, Scheme,
-    SecretOrConfig, SecretOrConfigKind, Service, ServiceId, SiteCertificate, SiteName, StoredSpec, Task,
+    SecretOrConfig, SecretOrConfigKind, Service, ServiceId, SiteCertificate, SiteName, StoredSpec,
 };
 
 /// A host that has routes.
@@ -39,11 +39,12 @@ impl State {
         self.indices.routed_services.iter().filter_map(|id| self.service(id))
     }
 
-    /// Each with the service that serves it. Sorted by host and path.
+    /// The routes that are served, each with its service. Sorted by host and path.
     pub fn routes(&self) -> Vec<(&HttpRoute, &Service)> {
         let mut routes = Vec::new();
         for service in self.routed_services() {
-            routes.extend(service.spec.routes.iter().map(|route| (route, service)));
+            let own = service.spec.routes.iter().chain(self.outgoing_routes(service));
+            routes.extend(own.map(|route| (route, service)));
         }
         routes.sort_by_cached_key(|&(route, service)| {
             (&route.host, &route.path, service.route_claims.get(&route.name()))
@@ -52,21 +53,16 @@ impl State {
         routes
     }
 
-    /// True if visitors reach the service, either directly or through a site that depends on it, as with an application behind nginx.
-    pub fn has_visitors(&self, service: &Service) -> bool {
-        let listens =
-            |task: &Task| task.is_live() && (task.status.start.serves.listens || task.must_serve.listens);
-        service.spec.is_site() || (self.tasks_of(&service.id).any(listens) && self.is_behind_site(service))
-    }
-
-    /// True if a site of its stack depends on the service, perhaps through others.
-    pub(crate) fn is_behind_site(&self, service: &Service) -> bool {
-        let stack = service.stack.as_deref().unwrap_or_default();
-        let release = self.history(stack).and_then(|history| history.releases.last());
-        let names = release.into_iter().flat_map(|release| release.dependencies.keys());
-        let mut sites =
-            names.filter_map(|name| self.service_of_stack(stack, name)).filter(|one| one.spec.is_site());
-        sites.any(|site| self.all_dependencies_of(site).iter().any(|needed| needed.id == service.id))
+    /// The routes of the stable version that an unfinished update has dropped, and that nothing else has taken. With the safe defaults, they
+    /// are served until the update has succeeded.
+    pub(crate) fn outgoing_routes<'s>(&'s self, service: &'s Service) -> impl Iterator<Item = &'s HttpRoute> {
+        let takes = |other: &Service, route: &HttpRoute| {
+            let mut of_host = other.spec.routes.iter().filter(|theirs| theirs.host == route.host);
+            of_host.any(|theirs| theirs.has_same_match(route) || other.stack != service.stack)
+        };
+        let routes = service.replaced_spec().into_iter().flat_map(|spec| &spec.routes);
+        let dropped = routes.filter(|route| route.served_by(&service.spec.routes).is_none());
+        dropped.filter(move |route| !self.routed_services().any(|other| takes(other, route)))
     }
 
     /// The other service that serves this route of the spec, until it gives the route up.
