@@ -44,6 +44,7 @@ mod hook;
 mod image_cleanup;
 mod load;
 mod lost;
+mod memory;
 mod move_result;
 mod node_removal;
 mod obstacle;

@@ -5,7 +5,6 @@ use crate::budget::Stage;
 use crate::classify::{Replacement, SlotTasks};
 use crate::load::Loads;
 use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting};
-use crate::pace::Pace;
 use crate::place::Placer;
 use crate::replace::Replacer;
 use crate::slot_version::SlotVersions;
@@ -35,7 +34,7 @@ impl<'v, 'a> Pass<'v, 'a> {
     ) -> Steps<'a> {
         let mut loads = Loads::new(view);
         let adopted = adoptable(view, &mut loads);
-        let mut replacer = Replacer::new(view, Pace::new(view, timers), Placer::new(view, loads, random));
+        let mut replacer = Replacer::new(view, timers, Placer::new(view, loads, random));
         replacer.steps.changes.extend(adopted.iter().copied().map(TaskChange::Adopt));
         if view.service.is_in_update() {
             surplus::count_starting(view, &mut replacer.budget);
@@ -50,8 +49,9 @@ impl<'v, 'a> Pass<'v, 'a> {
             _ => 0,
         });
         targets.into_iter().for_each(|target| pass.advance_slot(target));
-        pass.replacer.finish_side_by_side();
-        surplus::remove(view, &mut pass.replacer);
+        let kept = surplus::kept_as_fallback(view, &pass.replacer);
+        pass.replacer.finish_side_by_side(&kept);
+        surplus::remove(view, &mut pass.replacer, &kept);
         pass.replacer.keep_called_tasks();
         pass.replacer.note_paused_hand_overs();
         pass.note_missing_nodes();

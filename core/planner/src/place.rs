@@ -11,7 +11,7 @@ use crate::volumes::{self, former_writer};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cell::OnceCell;
-use swarm_model::{EndpointId, Id, Node, SLOTS_LEVEL, StoredSpec, Task};
+use swarm_model::{EndpointId, Id, Node, NodeId, SLOTS_LEVEL, StoredSpec, Task};
 use swarm_state::{NewTask, TaskChange, endpoints_of_task};
 
 /// A plan places at most this many tasks, so that other services get their turn.
@@ -123,18 +123,67 @@ impl<'v, 'a> Placer<'v, 'a> {
     pub fn release(&mut self, target: &Target<'v, 'a>, held: &Task) -> Result<TaskChange, Blocked> {
         volumes::check_not_moving(self.view, held.node, &held.volumes)?;
         let tasks = &target.tasks;
-        let in_slot = tasks.stopping.iter().chain(&tasks.superseded).copied().find(|task| !task.is_held);
-        let on_volume = || self.closing_user(self.view.state.node(&held.node)?, &held.volumes);
-        if let Some(predecessor) = in_slot.or_else(on_volume) {
+        if let Some(predecessor) = tasks.stopping.iter().chain(&tasks.superseded).find(|task| !task.is_held) {
             return Err(Blocked::by_predecessor(predecessor));
         }
-        self.release_beside(target, held)
+        let only_reads = false;
+        self.release_on_free_volumes(target, held, only_reads)
     }
 
-    /// Lets a held task without data start, whatever else runs in its slot.
+    /// Lets a held task that writes no data start, whatever else runs in its slot.
     pub fn release_beside(&mut self, target: &Target<'v, 'a>, held: &Task) -> Result<TaskChange, Blocked> {
+        volumes::check_not_moving(self.view, held.node, &held.volumes)?;
+        self.release_on_free_volumes(target, held, !held.volumes.is_empty())
+    }
+
+    fn release_on_free_volumes(
+        &mut self,
+        target: &Target<'v, 'a>,
+        held: &Task,
+        only_reads: bool,
+    ) -> Result<TaskChange, Blocked> {
+        if let Some(user) =
+            self.view.state.node(&held.node).and_then(|node| self.closing_user(node, &held.volumes))
+        {
+            return Err(Blocked::by_predecessor(user));
+        }
         self.check_endpoints(target, &[])?;
-        Ok(TaskChange::Release { task: held.id, endpoints: self.endpoint_ids(target.spec) })
+        Ok(TaskChange::Release { task: held.id, endpoints: self.endpoint_ids(target.spec), only_reads })
+    }
+
+    /// Places a successor of a held task whose node lacks the memory for it. The `short` nodes are left out, and `None` tries no further
+    /// node. The last resort is the node of the old task, because its exit frees memory only there.
+    pub fn place_with_memory(
+        &mut self,
+        target: &Target<'v, 'a>,
+        held: &'a Task,
+        short: Option<Vec<NodeId>>,
+    ) -> Option<TaskChange> {
+        let (old, _) =
+            target.tasks.old.filter(|_| target.slot.id.node().is_none() && held.volumes.is_empty())?;
+        self.room.check_task_limit().ok()?;
+        let other = short.and_then(|short| self.node_except(target, short));
+        let node = other.or_else(|| self.node_of_old(target, old).filter(|node| node.id != held.node))?;
+        let is_held = self.can_hold(node);
+        is_held.then(|| self.place(target, node, &[held], is_held))
+    }
+
+    fn node_except(&mut self, target: &Target<'v, 'a>, nodes: Vec<NodeId>) -> Option<&'a Node> {
+        self.candidates.avoid(nodes.into_iter());
+        self.candidates.choose_without_failures(target.version, target.spec)
+    }
+
+    /// `None` if the new task could not run there, even after the exit of the old one.
+    fn node_of_old(&mut self, target: &Target<'v, 'a>, old: &'a Task) -> Option<&'a Node> {
+        let request = Request {
+            slot: target.slot.id,
+            version: target.version,
+            spec: target.spec,
+            replaces: &[old],
+            stops_first: true,
+            destination: Some(self.view.state.node(&old.node)?),
+        };
+        Some(self.candidates.choose(&request).ok()?.node)
     }
 
     /// Places a successor of a task that keeps failing on another node, if there is one.

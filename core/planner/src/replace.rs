@@ -13,15 +13,17 @@ use crate::admission::check_admission;
 use crate::budget::{Budget, Stage};
 use crate::callers::{paused_hand_overs, wait_for_caller};
 use crate::classify::{Replacement, SlotTasks, keeps_failing};
+use crate::memory::MemoryReports;
 use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting, unavailability};
 use crate::pace::Pace;
 use crate::place::Placer;
 use crate::prerequisites::check_prerequisites;
 use crate::rebalance::FailingNodes;
-use crate::side_by_side::{Fit, SideBySide, is_any_on_trial, is_room_borrowed, may_any_fit};
-use crate::slots::ServiceView;
+use crate::side_by_side::{Fit, SideBySide, is_any_on_trial, is_only_running, is_room_borrowed, may_any_fit};
+use crate::slots::{ServiceView, SlotView};
 use crate::steps::Steps;
 use crate::target::Target;
+use crate::timers::Timers;
 use crate::unstable::UnstableSlots;
 use crate::volumes;
 use alloc::vec::Vec;
@@ -44,14 +46,17 @@ pub struct Replacer<'v, 'a> {
     unstable: Option<UnstableSlots>,
     is_any_stopping: bool,
     side_by_side: SideBySide<'a>,
+    memory: &'v MemoryReports,
 }
 
 impl<'v, 'a> Replacer<'v, 'a> {
-    pub fn new(view: &'v ServiceView<'a>, pace: Pace<'v>, placer: Placer<'v, 'a>) -> Self {
+    pub fn new(view: &'v ServiceView<'a>, timers: &'v Timers, placer: Placer<'v, 'a>) -> Self {
+        let pace = Pace::new(view, timers);
         Self {
             view,
             budget: Budget::new(if view.service.spec.mode.is_job() { 0 } else { pace.rules.parallelism }),
-            side_by_side: if pace.is_side_by_side { SideBySide::new(view) } else { SideBySide::default() },
+            side_by_side: SideBySide::new(timers.memory.task_bytes),
+            memory: &timers.memory,
             pace,
             placer,
             steps: Steps::default(),
@@ -146,7 +151,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
     fn start_beside(
         &mut self,
         target: &mut Target<'v, 'a>,
-        held: &Task,
+        held: &'a Task,
         old: &'a Task,
     ) -> Result<(), Blocked> {
         let has_room = self.placer.fits_beside_others(target, held);
@@ -172,8 +177,18 @@ impl<'v, 'a> Replacer<'v, 'a> {
             // Slots that take no replica down go first, and an exit may make room.
             Fit::Never if is_any_on_trial(self.view) || (!has_room && self.is_any_stopping) => Ok(()),
             Fit::Never if has_room && may_any_fit(self.view, held) => Ok(()),
+            Fit::Never if has_room && self.moves_for_memory(target, held, old) => Ok(()),
             Fit::Never => self.make_way(target, held, old),
         }
+    }
+
+    /// Returns true if another node gets the held task. Only a site that would go down is worth a search.
+    fn moves_for_memory(&mut self, target: &Target<'v, 'a>, held: &'a Task, old: &Task) -> bool {
+        let short = self.memory.short_nodes().filter(|_| is_only_running(self.view, old));
+        let Some(placed) = self.placer.place_with_memory(target, held, short) else { return false };
+        self.stop([held]);
+        self.steps.changes.push(placed);
+        true
     }
 
     /// No plan can foresee this reason for stopping first, so the wait names it.
@@ -187,8 +202,8 @@ impl<'v, 'a> Replacer<'v, 'a> {
     }
 
     /// Call this after all slots have been visited. It also ends the fallbacks of a rollout that has failed.
-    pub fn finish_side_by_side(&mut self) {
-        let changes = core::mem::take(&mut self.side_by_side).finish(self.view);
+    pub fn finish_side_by_side(&mut self, kept: &[&SlotView<'a>]) {
+        let changes = core::mem::take(&mut self.side_by_side).finish(self.view, kept);
         self.steps.changes.extend(changes);
     }
 
@@ -379,6 +394,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
     fn stops_first(&self, target: &Target<'v, 'a>) -> bool {
         let spec = &self.view.service.spec;
         match target.tasks.old {
+            _ if self.goes_beside(target) => false,
             _ if spec.mode.is_job() || !target.volumes(self.view).is_empty() => true,
             Some((old, Replacement::Evicted | Replacement::Rebalanced)) if old.version == target.version => {
                 let has_own_mounts = target.version != self.view.service.version;

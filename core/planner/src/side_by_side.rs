@@ -34,10 +34,8 @@ pub struct SideBySide<'a> {
 }
 
 impl<'a> SideBySide<'a> {
-    pub fn new(view: &ServiceView<'a>) -> Self {
-        let current =
-            view.wanted.iter().flat_map(SlotView::live).filter(|task| task.version == view.service.version);
-        Self { task_bytes: current.map(task_bytes).max().unwrap_or_default(), ..Self::default() }
+    pub fn new(task_bytes: u64) -> Self {
+        Self { task_bytes, ..Self::default() }
     }
 
     /// Call this for a new task that gets its image, or whose container is not ready.
@@ -69,14 +67,16 @@ impl<'a> SideBySide<'a> {
         }
     }
 
-    /// Call this after all slots have been visited.
-    pub fn finish(self, view: &ServiceView<'a>) -> Vec<TaskChange> {
+    /// Call this after all slots have been visited. `kept`: the slots that the update scales away once it has succeeded.
+    pub fn finish(self, view: &ServiceView<'a>, kept: &[&SlotView<'a>]) -> Vec<TaskChange> {
         let is_settled = !self.is_any_starting && !self.is_any_watched;
         let stopped = BTreeSet::from_iter(self.dispensable.iter().filter(|_| is_settled).map(|task| task.id));
-        let is_fallback = |task: &Task| !self.is_any_starting && self.relieved.contains(&task.id);
+        let has_switched = !self.is_any_starting && !self.relieved.is_empty();
         let tasks = view.wanted.iter().flat_map(SlotView::live).filter(|task| !stopped.contains(&task.id));
-        let changed = tasks.filter(|task| task.is_fallback != is_fallback(task));
-        let fallbacks = changed.map(|task| TaskChange::SetFallback(task.id, !task.is_fallback));
+        let wanted = tasks.map(|task| (task, has_switched && self.relieved.contains(&task.id)));
+        let surplus = kept.iter().flat_map(|slot| slot.live()).map(|task| (task, has_switched));
+        let changed = wanted.chain(surplus).filter(|(task, is_fallback)| task.is_fallback != *is_fallback);
+        let fallbacks = changed.map(|(task, is_fallback)| TaskChange::SetFallback(task.id, is_fallback));
         fallbacks.chain(stopped.iter().copied().map(TaskChange::Stop)).collect()
     }
 }
@@ -99,10 +99,16 @@ pub fn has_lost_last_task(view: &ServiceView<'_>) -> bool {
         slot.live().any(|task| !is_new(task) && task.is_running() && view.is_lost(task))
             && slot.live().any(|task| is_new(task) && task.status.has_had_container())
     };
-    let mut live = view.wanted.iter().flat_map(SlotView::live);
+    let mut live = view.wanted.iter().chain(&view.surplus).flat_map(SlotView::live);
     view.wanted.iter().any(was_on_trial)
         && !live.any(|task| task.is_running() && (is_new(task) || !view.is_lost(task)))
         && service.previous.as_ref().is_some_and(|stable| stable.spec.placement == service.spec.placement)
+}
+
+/// True if the site is down once this task stops.
+pub fn is_only_running(view: &ServiceView<'_>, old: &Task) -> bool {
+    let mut live = view.wanted.iter().chain(&view.surplus).flat_map(SlotView::live);
+    !live.any(|task| task.id != old.id && task.is_running() && !view.is_lost(task))
 }
 
 /// True if a held task of another slot may yet start beside its predecessor.

@@ -21,7 +21,12 @@ pub fn why_site_stops(state: &State, service: &Service, spec: &StoredSpec, now_m
     }
     let is_default = leaves_it_to_defaults(spec, UpdateSettings::of(spec));
     let new_container = state.revision() + 1;
-    if !spec.local_volumes.is_empty() || (is_default && shares_data(state, service, spec, new_container)) {
+    let has_data = if is_default {
+        shares_data(state, service, spec, new_container)
+    } else {
+        !spec.local_volumes.is_empty()
+    };
+    if has_data {
         Some(format!("two tasks must not use {} at once", data_of(old, spec)))
     } else if !is_default && spec.update.order == UpdateOrder::StopFirst {
         Some("its update_config does not have the order start-first".into())

@@ -95,13 +95,29 @@ impl<'a> ServiceView<'a> {
         self.wanted.iter().flat_map(|slot| &slot.tasks).any(|task| !task.wanted && !self.is_lost(task))
     }
 
+    /// True if an open update with the safe defaults has fewer replicas than the stable version. Scaling changes the count of both.
+    pub fn is_scaled_down_by_update(&self) -> bool {
+        let stable = self.service.replaced_spec().filter(|_| self.service.is_in_update());
+        matches!(
+            (stable.map(|spec| spec.mode), self.service.spec.mode),
+            (Some(ServiceMode::Replicated { replicas: before }), ServiceMode::Replicated { replicas }) if replicas < before
+        )
+    }
+
     /// The recorded slots, scaled up or down to `replicas`. New slots first take the numbers that still have a volume,
     /// those with the newest data first.
     fn replicas(&self, slots: &SlotMap<'a>, replicas: usize) -> BTreeSet<SlotId> {
         let recorded: Vec<&SlotView<'a>> = slots.values().filter(|slot| slot.record.is_some()).collect();
         let mut wanted: BTreeSet<SlotId> = recorded.iter().map(|slot| slot.id).collect();
-        for id in self.first_to_remove(&recorded, recorded.len().saturating_sub(replicas)) {
-            wanted.remove(&id);
+        // The surplus may stay for the whole update, which must not move from one slot to another in that time.
+        let has_begun = |slot: &&SlotView<'a>| {
+            self.is_scaled_down_by_update() && slot.live().any(|task| task.version == self.service.version)
+        };
+        let (begun, others): (Vec<_>, Vec<_>) = recorded.into_iter().partition(has_begun);
+        for candidates in [others, begun] {
+            for id in self.first_to_remove(&candidates, wanted.len().saturating_sub(replicas)) {
+                wanted.remove(&id);
+            }
         }
         if wanted.len() < replicas {
             let is_mounted = |volume: &&Cow<'_, Volume>| {

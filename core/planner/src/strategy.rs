@@ -40,6 +40,7 @@ impl Strategy {
         let is_rollback = service.is_restoring()
             || service.update.as_ref().is_some_and(|update| update.phase.is_rollback());
         let starts_first = state.has_visitors(service)
+            && (service.spec.is_site() || !has_address_of_its_node(&service.spec))
             && !(is_rollback && settings.has_rollback_order)
             && !shares_data(state, service, &service.spec, service.container());
         Self {
@@ -51,22 +52,26 @@ impl Strategy {
     }
 }
 
+/// Starting first would move such a task to another node, away from its clients.
+fn has_address_of_its_node(spec: &StoredSpec) -> bool {
+    !spec.ports.is_empty() || spec.macvlans().next().is_some()
+}
+
 /// Canaries are a part of `update_config`.
 pub fn leaves_it_to_defaults(spec: &StoredSpec, settings: UpdateSettings) -> bool {
     !settings.has_update_config && spec.canaries == 0 && !spec.mode.is_job()
 }
 
-/// True if a task of `spec`, which has this container, may need what its predecessor has. An empty anonymous volume counts, because nodes
-/// report its first file with a delay.
+/// True if a task of `spec`, which has this container, or its predecessor can write to data. An empty anonymous volume counts, because its
+/// first file may arrive while both run.
 pub fn shares_data(state: &State, service: &Service, spec: &StoredSpec, container: u64) -> bool {
     let has_data = |task: &Task| {
         !task.status.data.anonymous_paths.is_empty()
             || !task.status.data.anonymous_volumes.is_empty()
-            || !task.volumes.is_empty()
+            || (!task.volumes.is_empty()
+                && service.spec_of(task.version).is_none_or(|spec| has_writable_data(spec)))
     };
-    !spec.local_volumes.is_empty()
-        || has_writable_data(spec)
-        || predecessors(state, service, container).into_values().any(has_data)
+    has_writable_data(spec) || predecessors(state, service, container).into_values().any(has_data)
 }
 
 /// The last task in each slot that has run another container.

@@ -2,15 +2,35 @@
 
 use crate::budget::Budget;
 use crate::classify::is_evicted;
+use crate::obstacle::Prospect;
 use crate::pace::has_been_tried;
 use crate::replace::Replacer;
 use crate::slots::{ServiceView, SlotView};
+use crate::status::SlotStatus;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use swarm_model::{ServiceMode, Task};
 use swarm_state::TaskChange;
 
-pub fn remove<'a>(view: &ServiceView<'a>, replacer: &mut Replacer<'_, 'a>) {
-    let recorded = view.surplus.iter().filter(|slot| slot.record.is_some());
+/// The slots that an update scales away, and whose tasks stay until the new version is stable. They go sooner if it may need their room.
+pub fn kept_as_fallback<'v, 'a>(
+    view: &'v ServiceView<'a>,
+    replacer: &Replacer<'_, 'a>,
+) -> Vec<&'v SlotView<'a>> {
+    let Replacer { pace, steps, .. } = replacer;
+    let is_stable = steps.statuses.iter().all(|status| matches!(status, SlotStatus::Stable));
+    let lacks_room = steps.waiting.iter().any(|waiting| waiting.prospect == Prospect::NoRoom);
+    if !pace.is_side_by_side || !view.is_scaled_down_by_update() || is_stable || lacks_room {
+        return Vec::new();
+    }
+    let serves = |task: &Task| task.is_running() && !view.is_lost(task) && !cannot_stay(view, task);
+    let is_old = |task: &Task| task.version != view.service.version;
+    view.surplus.iter().filter(|slot| slot.live().any(serves) && slot.live().all(is_old)).collect()
+}
+
+pub fn remove<'a>(view: &ServiceView<'a>, replacer: &mut Replacer<'_, 'a>, kept: &[&SlotView<'a>]) {
+    let kept = BTreeSet::from_iter(kept.iter().map(|slot| slot.id));
+    let recorded = view.surplus.iter().filter(|slot| slot.record.is_some() && !kept.contains(&slot.id));
     let Replacer { budget, steps, .. } = replacer;
     match view.service.spec.mode {
         ServiceMode::Replicated { replicas: 0 } => steps.changes.extend(recorded.map(remove_slot)),

@@ -3,6 +3,7 @@
 //! The times in records come from the wall clocks of several managers, which differ and can jump. So the leader measures on its own
 //! steady clock, and uses a recorded time only for a task that was running before it first looked.
 
+use crate::memory::MemoryReports;
 use crate::slots::ServiceView;
 use alloc::collections::BTreeMap;
 use swarm_model::{JobRun, Revision, Task, TaskId};
@@ -28,6 +29,7 @@ pub struct Timers {
     run: Option<SeenRun>,
     /// Since when the open run has been waiting only for lost nodes.
     lost_since_ms: Option<u64>,
+    pub(crate) memory: MemoryReports,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -93,6 +95,7 @@ impl Timers {
         };
         self.tasks = slots.flat_map(|slot| slot.live()).map(see).collect();
         self.steady_ms = now.steady_ms;
+        self.memory.observe(view);
     }
 
     fn has_changed(&self, task: &Task) -> bool {

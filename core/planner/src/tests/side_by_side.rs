@@ -202,7 +202,8 @@ fn one_spare_node_lets_every_task_start_first() {
 fn new_task_has_to_serve_what_the_old_ones_have_served() {
     let mut cluster = Cluster::serving(site("v1", &[]));
     let ports = [PublishedPort { protocol: Protocol::Tcp, published: 80, target: 80 }].into();
-    let serves = Serving { ports, routes: ["shop.test".into()].into(), listens: false };
+    let serves =
+        Serving { ports, routes: ["shop.test".into()].into(), http_ports: [80].into(), listens: false };
     for task in cluster.ids_with("v1") {
         let start = StartStatus { serves: serves.clone(), ..StartStatus::default() };
         cluster.report_status(task, |status| TaskStatus { start, ..status });
@@ -263,4 +264,90 @@ fn only_task_waits_for_the_room_that_another_update_has_borrowed() {
     cluster.update_safely(1, single("shop_web", "v2"));
     assert_eq!(cluster.settle_and_count(), (1, 3));
     assert_eq!(cluster.images(), "v2");
+}
+
+#[test]
+fn replicas_that_an_update_scales_away_stay_until_it_has_succeeded() {
+    let one = [("/Mode/Replicated/Replicas", json!(1))];
+    for fails in [true, false] {
+        let mut cluster = Cluster::serving(site("v1", &[]));
+        let old = cluster.ids_with("v1");
+        cluster.deploy_as(site("v2", &one), SAFE);
+        assert_eq!((cluster.images().as_str(), cluster.fallbacks()), ("v1 v1 v1 v2", 3));
+        if fails {
+            cluster.fail(cluster.ids_with("v2")[0]);
+        }
+        cluster.run_for(MINUTE_MS);
+        assert_eq!((cluster.ids_with("v1"), cluster.fallbacks()), (if fails { old } else { Vec::new() }, 0));
+        assert_eq!(cluster.ids_with("v2").len(), usize::from(!fails));
+    }
+}
+
+#[test]
+fn replicas_that_an_update_scales_away_go_first_if_it_needs_their_room() {
+    let sized = |replicas: u64, gib: u64| {
+        [
+            ("/Mode/Replicated/Replicas", json!(replicas)),
+            ("/TaskTemplate/Placement/Constraints", json!(["node.hostname==h1"])),
+            ("/TaskTemplate/Resources", json!({ "Reservations": { "MemoryBytes": gib << 30 } })),
+        ]
+    };
+    let mut cluster = Cluster::serving(site("v1", &sized(3, 2)));
+    cluster.deploy_as(site("v2", &sized(1, 6)), SAFE);
+    cluster.run_for(MINUTE_MS);
+    assert_eq!((cluster.images().as_str(), cluster.phase().unwrap()), ("v2", UpdatePhase::Completed));
+}
+
+#[test]
+fn only_task_starts_first_on_a_node_with_memory_or_else_stops_first_where_it_ran() {
+    let one = [("/Mode/Replicated/Replicas", json!(1))];
+    for (short_nodes, fewest) in [(2, 1), (usize::MAX, 0)] {
+        let mut cluster = Cluster::serving(site("v1", &one));
+        let home = cluster.tasks_with("v1")[0].node;
+        cluster.update_safely(1, site("v2", &one));
+        cluster.lead();
+        let mut tried = Vec::new();
+        while let Some(held) =
+            cluster.live(1).into_iter().find(|task| task.is_held && !task.status.is_prepared)
+        {
+            tried.push(held.node);
+            let free_bytes = u64::from(tried.len() > short_nodes);
+            let headroom = Some(Headroom { free_bytes, task_bytes: u64::from(held.node == home) });
+            let start = StartStatus { headroom, ..StartStatus::default() };
+            cluster.report_status(held.id, |status| TaskStatus { is_prepared: true, start, ..status });
+            cluster.lead();
+            assert!(tried.len() <= 5);
+        }
+        assert_eq!(cluster.settle_and_count().0, fewest);
+        assert_eq!(
+            (cluster.images().as_str(), cluster.tasks_with("v2")[0].node == home),
+            ("v2", fewest == 0)
+        );
+    }
+}
+
+#[test]
+fn tasks_share_a_volume_only_if_neither_can_write_to_it() {
+    let mounting = |is_read_only: bool| {
+        let mount =
+            json!({ "Type": "volume", "Source": "static", "Target": "/srv", "ReadOnly": is_read_only });
+        [("/Mode/Replicated/Replicas", json!(1)), ("/TaskTemplate/ContainerSpec/Mounts", json!([mount]))]
+    };
+    for (before, after, images) in [(true, true, "v1 v2"), (false, true, "v2"), (true, false, "v2")] {
+        let mut cluster = Cluster::serving(site("v1", &mounting(before)));
+        cluster.deploy_as(site("v2", &mounting(after)), SAFE);
+        assert_eq!(cluster.images(), images, "{before} {after}");
+    }
+}
+
+#[test]
+fn any_service_that_listened_has_to_listen_again_but_keeps_its_order() {
+    let worker =
+        |image| site(image, &[("/EndpointSpec", json!({})), ("/Mode/Replicated/Replicas", json!(1))]);
+    let mut cluster = Cluster::serving(worker("v1"));
+    let start =
+        StartStatus { serves: Serving { listens: true, ..Serving::default() }, ..StartStatus::default() };
+    cluster.report_status(cluster.ids_with("v1")[0], |status| TaskStatus { start, ..status });
+    cluster.deploy_as(worker("v2"), SAFE);
+    assert_eq!((cluster.images().as_str(), cluster.tasks_with("v2")[0].must_serve.listens), ("v2", true));
 }

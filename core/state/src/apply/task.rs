@@ -31,8 +31,8 @@ pub fn change(step: &mut Step<'_>, command: &ChangeTasks) -> Result<Reply, Refus
                     Err(refusal) => refused.push((task.id, refusal)),
                 }
             }
-            TaskChange::Release { task, endpoints } => {
-                if let Err(refusal) = release(step, &service, *task, endpoints) {
+            TaskChange::Release { task, endpoints, only_reads } => {
+                if let Err(refusal) = release(step, &service, *task, endpoints, *only_reads) {
                     refused.push((*task, refusal));
                 }
             }
@@ -141,6 +141,7 @@ fn place_one(
         gates::check_start(step.state, service, &task)?;
         inherit_runs(step, service, &mut task)?;
         volume::check(step, service, &task)?;
+        volume::check_alone_in_slot(step, &task)?;
         volume::note_expected(step, &mut task);
     }
     if !is_held {
@@ -194,6 +195,7 @@ fn release(
     service: &Service,
     id: TaskId,
     endpoints: &[EndpointId],
+    only_reads: bool,
 ) -> Result<(), Refusal> {
     let is_releasable = |task: &&Task| task.service == service.id && task.is_live() && task.is_held;
     let held = step.state.task(&id).filter(is_releasable).ok_or(Refusal::TaskOutdated(id))?;
@@ -214,6 +216,9 @@ fn release(
     gates::check_start(step.state, service, &task)?;
     inherit_runs(step, service, &mut task)?;
     volume::check(step, service, &task)?;
+    if !only_reads {
+        volume::check_alone_in_slot(step, &task)?;
+    }
     volume::note_expected(step, &mut task);
     task_endpoints::create(step, service, spec, &new)?;
     step.state.put_task(task, &mut step.events);

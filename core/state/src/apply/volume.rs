@@ -12,7 +12,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{NodeId, NodeState, Service, ServiceMode, TENANT_LEVEL, Task, TaskId, Volume};
 
-/// Rejects a task that would run on a node without its data, or start beside the previous user of a volume.
+/// Rejects a task that would run on a node without its data, or start beside a user of a volume that is on its way out.
 pub fn check(step: &Step<'_>, service: &Service, task: &Task) -> Result<(), Refusal> {
     let state = &*step.state;
     let is_on_other_node = |name: &String| {
@@ -31,14 +31,23 @@ pub fn check(step: &Step<'_>, service: &Service, task: &Task) -> Result<(), Refu
     if task.is_held {
         return Ok(());
     }
+    for name in &task.volumes {
+        state.check_mountable(task.node, name)?;
+        if let Some(user) = state.closing_user(service, task.node, name) {
+            return Err(in_use(step, name, user));
+        }
+    }
+    Ok(())
+}
+
+/// Rejects a task that would start beside a task of its slot that has one of its volumes.
+pub fn check_alone_in_slot(step: &Step<'_>, task: &Task) -> Result<(), Refusal> {
     let is_predecessor = |other: &&Task| {
         other.id != task.id && other.node == task.node && !other.is_held && !other.status.state.is_final()
     };
-    for name in &task.volumes {
-        state.check_mountable(task.node, name)?;
-        let mut predecessors = state.tasks_in(&service.id, task.slot_id()).filter(is_predecessor);
-        let user_in_slot = predecessors.find(|other| other.volumes.contains(name));
-        if let Some(user) = user_in_slot.or_else(|| state.closing_user(service, task.node, name)) {
+    for name in task.volumes.iter().filter(|_| !task.is_held) {
+        let mut predecessors = step.state.tasks_in(&task.service, task.slot_id()).filter(is_predecessor);
+        if let Some(user) = predecessors.find(|other| other.volumes.contains(name)) {
             return Err(in_use(step, name, user));
         }
     }

@@ -127,9 +127,13 @@ impl Command {
                 ])
             }
             Self::ChangeTasks(tasks) => {
-                let has_fallback =
-                    tasks.changes.iter().any(|change| matches!(change, TaskChange::SetFallback(..)));
-                highest_level(&[(has_fallback, SAFE_DEFAULTS_LEVEL)])
+                let is_side_by_side = |change: &TaskChange| {
+                    matches!(
+                        change,
+                        TaskChange::SetFallback(..) | TaskChange::Release { only_reads: true, .. }
+                    )
+                };
+                highest_level(&[(tasks.changes.iter().any(is_side_by_side), SAFE_DEFAULTS_LEVEL)])
             }
             Self::NoteEngine(note) => {
                 let has_config_networks = note.engine.iter().any(|engine| !engine.config_networks.is_empty());

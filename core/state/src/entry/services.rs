@@ -119,6 +119,9 @@ pub enum TaskChange {
         task: TaskId,
         /// As in [`NewTask`].
         endpoints: Vec<EndpointId>,
+        /// Neither it nor its predecessor can write to their volumes, so both may run. Since `SAFE_DEFAULTS_LEVEL`.
+        #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+        only_reads: bool,
     },
     Stop(TaskId),
     /// The task gets the current version, which has the same container.
