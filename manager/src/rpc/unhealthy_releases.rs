@@ -32,6 +32,7 @@ pub fn bad_releases(state: &State, now_ms: u64) -> Vec<BadRelease> {
     let sites = state.services().filter(|service| has_taken_site_down(state, service, now_ms));
     let failed = sites.map(|service| BadRelease {
         service: service.spec.name.to_string(),
+        changed: service.spec.name.to_string(),
         release: release_of_version(state, service),
         has_data: has_writable_data(&service.spec),
         has_succeeded: false,
@@ -41,26 +42,47 @@ pub fn bad_releases(state: &State, now_ms: u64) -> Vec<BadRelease> {
 
 /// The sites of a stack whose latest release has replaced containers a short time ago.
 fn suspected(state: &State, history: &StackHistory, now_ms: u64) -> Vec<BadRelease> {
-    let is_success =
-        |release: &&Release| release.result == Some(ReleaseResult::Succeeded) && release.restores.is_none();
-    let Some(latest) = history.release(history.last_number).filter(is_success) else { return Vec::new() };
-    let services =
-        || latest.services.values().filter_map(|released| Some((released, state.service(&released.id)?)));
-    let is_recent = |(released, service): &(&ReleasedService, &Service)| {
-        let update = service.update.as_ref().filter(|update| update.phase == UpdatePhase::Completed);
-        let ended_ms = update.and_then(|update| update.ended_ms).filter(|_| is_updated(state, released));
-        ended_ms.is_some_and(|ended_ms| now_ms.saturating_sub(ended_ms) < SUSPECT_MS)
-    };
-    let replaced = Vec::from_iter(services().filter(is_recent).map(|(_, service)| service));
-    let Some(release) = replaced.first().and_then(|service| release_of_version(state, service)) else {
+    let replaced = recently_replaced(state, history, now_ms);
+    let Some(first) = replaced.iter().find(|service| state.has_visitors(service)).or(replaced.first()) else {
         return Vec::new();
     };
+    let Some(release) = release_of_version(state, first) else { return Vec::new() };
     let has_data = replaced.iter().any(|service| has_writable_data(&service.spec));
-    let sites = services().map(|(_, service)| service).filter(|service| state.has_visitors(service));
-    let names = sites.map(|site| site.spec.name.to_string());
-    names
-        .map(|service| BadRelease { service, release: Some(release.clone()), has_data, has_succeeded: true })
+    let sites =
+        state.services().filter(|service| service.stack == first.stack && state.has_visitors(service));
+    sites
+        .map(|site| BadRelease {
+            service: site.spec.name.to_string(),
+            changed: replaced
+                .iter()
+                .find(|service| service.id == site.id)
+                .unwrap_or(first)
+                .spec
+                .name
+                .to_string(),
+            release: Some(release.clone()),
+            has_data,
+            has_succeeded: true,
+        })
         .collect()
+}
+
+/// Empty unless the latest release is a deploy that has succeeded.
+fn recently_replaced<'s>(state: &'s State, history: &StackHistory, now_ms: u64) -> Vec<&'s Service> {
+    let is_success =
+        |release: &&Release| release.result == Some(ReleaseResult::Succeeded) && release.restores.is_none();
+    let is_recent = |service: &&Service| {
+        let update = service.update.as_ref().filter(|update| update.phase == UpdatePhase::Completed);
+        update
+            .and_then(|update| update.ended_ms)
+            .is_some_and(|ended_ms| now_ms.saturating_sub(ended_ms) < SUSPECT_MS)
+    };
+    let latest = history.release(history.last_number).filter(is_success);
+    let updated = latest
+        .into_iter()
+        .flat_map(|release| release.services.values())
+        .filter(|released| is_updated(state, released));
+    updated.filter_map(|released| state.service(&released.id)).filter(is_recent).collect()
 }
 
 fn has_taken_site_down(state: &State, service: &Service, now_ms: u64) -> bool {

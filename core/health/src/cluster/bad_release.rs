@@ -11,10 +11,12 @@ use alloc::string::String;
 #[derive(Debug, Clone)]
 pub struct BadRelease {
     pub service: String,
+    /// The service with the new version: the site, or one behind it.
+    pub changed: String,
     /// The stack and the number, if the version is from the latest release and there is an earlier one to return to.
     pub release: Option<(String, u32)>,
     pub has_data: bool,
-    /// The version has passed its rollout a short time ago, so it is only a suspect. It may be that of a service behind the site.
+    /// The version has passed its rollout a short time ago, so it is only a suspect.
     pub has_succeeded: bool,
 }
 
@@ -49,7 +51,7 @@ impl BadRelease {
         };
         finding.fix = format!(
             "To roll back, run `{command}`.{caution} To find the cause, run `{}`",
-            show_service_logs(service)
+            show_service_logs(&self.changed)
         );
     }
 }
@@ -74,6 +76,7 @@ mod tests {
         let mut findings = [down("db"), down("shop_web")];
         let release = BadRelease {
             service: "shop_web".into(),
+            changed: "shop_web".into(),
             release: Some(("shop".into(), 4)),
             has_data: false,
             has_succeeded: false,
@@ -93,6 +96,7 @@ mod tests {
     fn release_that_has_succeeded_is_a_suspect_only_for_faults_of_the_program() {
         let release = BadRelease {
             service: "web".into(),
+            changed: "app".into(),
             release: Some(("shop".into(), 4)),
             has_data: false,
             has_succeeded: true,

@@ -351,3 +351,34 @@ fn any_service_that_listened_has_to_listen_again_but_keeps_its_order() {
     cluster.deploy_as(worker("v2"), SAFE);
     assert_eq!((cluster.images().as_str(), cluster.tasks_with("v2")[0].must_serve.listens), ("v2", true));
 }
+
+#[test]
+fn new_route_or_published_port_has_to_serve_what_its_container_port_did() {
+    let port = |published| PublishedPort { protocol: Protocol::Tcp, published, target: 80 };
+    let published = |number: u16| {
+        let spec = vec![("/EndpointSpec/Ports", json!([{ "TargetPort": 80, "PublishedPort": number }]))];
+        (spec, Serving { ports: [port(number)].into(), http_ports: [number].into(), ..Serving::default() })
+    };
+    let routed = |host: &str| {
+        let spec =
+            vec![("/EndpointSpec", json!({})), ("/Labels/swarm.route.0", json!(format!("{host}:80/http")))];
+        (spec, Serving { routes: [host.into()].into(), ..Serving::default() })
+    };
+    for (before, serves) in [published(8080), routed("a.test")] {
+        for (after, expected) in [published(8081), routed("b.test")] {
+            let mut cluster = Cluster::serving(site("v1", &before));
+            for task in cluster.ids_with("v1") {
+                let start = StartStatus { serves: serves.clone(), ..StartStatus::default() };
+                cluster.report_status(task, |status| TaskStatus { start, ..status });
+            }
+            cluster.deploy_as(site("v2", &after), SAFE);
+            let duties = cluster.tasks_with("v2").remove(0).must_serve;
+            assert_eq!(duties.ports, expected.ports, "{before:?} {after:?}");
+            assert!(
+                duties.routes.is_superset(&expected.routes)
+                    && duties.http_ports.is_superset(&expected.http_ports),
+                "{duties:?}"
+            );
+        }
+    }
+}

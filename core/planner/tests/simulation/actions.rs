@@ -175,6 +175,9 @@ impl World {
             }
             _ => return Ok(()),
         }
+        if app.tag != old.tag && app.kind == Kind::Web && self.percent(20) {
+            app.replicas = app.replicas.div_ceil(2);
+        }
         // The checks of the gates tell containers apart by their tags.
         if app.has_gates() && (app.data, app.reserved_gib) != (old.data, old.reserved_gib) {
             app.tag = self.now_ms;

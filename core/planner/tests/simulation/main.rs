@@ -28,8 +28,9 @@ use world::{Checked, World};
 const STEPS: usize = 400;
 
 /// These events must occur in a run of many seeds. Without them, the checks would prove nothing.
-const EXPECTED: [&str; 29] = [
+const EXPECTED: [&str; 30] = [
     "site replaced side by side",
+    "site scaled down by an update",
     "site stopped first for room",
     "canaries promoted",
     "canaries waited at rest",

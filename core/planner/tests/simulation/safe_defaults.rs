@@ -3,7 +3,7 @@
 use crate::app::Data;
 use crate::checks::require;
 use crate::world::{Checked, World};
-use swarm_model::{Service, Task, UpdatePhase};
+use swarm_model::{Service, ServiceMode, StoredSpec, Task, UpdatePhase};
 use swarm_planner::is_task_lost;
 use swarm_services::TaskTemplate;
 use swarm_state::State;
@@ -15,6 +15,16 @@ fn is_stateless_site(service: &Service, state: &State) -> bool {
         && service.spec.is_site()
         && specs.all(|spec| Data::of(&TaskTemplate::parse(&spec.template).unwrap()) == Data::None)
         && state.tasks_of(&service.id).all(|task| task.volumes.is_empty())
+}
+
+/// True if the current version has some replicas, but fewer than the stable one.
+fn is_scaled_down(service: &Service) -> bool {
+    let replicas =
+        |spec: &StoredSpec| if let ServiceMode::Replicated { replicas } = spec.mode { replicas } else { 0 };
+    service
+        .previous
+        .as_ref()
+        .is_some_and(|stable| (1..replicas(&stable.spec)).contains(&replicas(&service.spec)))
 }
 
 impl World {
@@ -42,16 +52,23 @@ impl World {
             |task: &&Task| task.is_live() && task.version == service.version && !is_task_lost(state, task, 0);
         let in_slot =
             Vec::from_iter(state.tasks_in(&service.id, old.slot_id()).filter(|task| task.is_live()));
+        let name = format!("{}.{}", old.service_name, old.slot);
+        let app = &self.apps[&service.id];
+        let has_reservations = service.versions().any(|(_, spec)| !spec.reserved.is_none());
+        let can_lack_room = has_reservations || app.max_per_node > 0 || app.has_network || app.has_host_port;
+        if state.slot(service.id, old.slot_id()).is_none() && is_scaled_down(service) {
+            self.seen.insert("site scaled down by an update".into());
+            let has_worked =
+                state.tasks_of(&service.id).filter(is_new).any(|task| task.is_running() || task.was_good);
+            return require(has_worked || can_lack_room, || {
+                format!("O13: {name} was scaled away before the new version ran")
+            });
+        }
         let Some(new) = in_slot.iter().copied().find(is_new).filter(|_| in_slot.len() == 1) else {
             return Ok(());
         };
-        let name = format!("{}.{}", old.service_name, old.slot);
         if new.is_held {
-            let app = &self.apps[&service.id];
             let lacks_memory = new.status.start.headroom.is_some_and(|headroom| headroom.free_bytes == 0);
-            let has_reservations = service.versions().any(|(_, spec)| !spec.reserved.is_none());
-            let can_lack_room =
-                has_reservations || app.max_per_node > 0 || app.has_network || app.has_host_port;
             self.seen.insert("site stopped first for room".into());
             return require(lacks_memory || can_lack_room, || {
                 format!("O13: {name} was stopped first, although there was room")

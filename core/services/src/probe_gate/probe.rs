@@ -160,10 +160,12 @@ impl Probe {
         Some(Self { address, subject: Subject::Http(number), is_strict: false })
     }
 
-    /// One probe for each target port and protocol.
+    /// One probe for each target port and protocol, with a route that the task has to serve if there is one.
     pub(super) fn of_routes(task: &AssignedTask, ip: Ipv4Addr) -> Vec<Self> {
         let mut probes = BTreeMap::new();
-        for route in routes_of_labels(&task.service_labels).unwrap_or_default() {
+        let mut routes = routes_of_labels(&task.service_labels).unwrap_or_default();
+        routes.sort_by_cached_key(|route| !task.must_serve.routes.contains(&route.name()));
+        for route in routes {
             let RouteAction::Forward { target, backend, strip_path } = route.action else { continue };
             let name = route.name();
             probes.entry((target, backend)).or_insert_with(|| Self {

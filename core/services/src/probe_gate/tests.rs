@@ -146,8 +146,12 @@ fn resolver_and_other_targets_do_not_suggest_a_wrong_port() {
 fn server_error_counts_only_if_the_previous_version_had_none() {
     for (label, served, is_tolerated) in [("true", true, false), ("true", false, true), ("false", true, true)]
     {
-        let labels = [("swarm.route.0", "a.test:80"), (REGRESSION_CHECK_LABEL, label)]
-            .map(|(key, value)| (key.into(), value.into()));
+        let labels = [
+            ("swarm.route.0", "a.new.test:80"),
+            ("swarm.route.1", "a.test:80"),
+            (REGRESSION_CHECK_LABEL, label),
+        ]
+        .map(|(key, value)| (key.into(), value.into()));
         let mut task = AssignedTask { service_labels: Arc::new(labels.into()), ..crate::testing::task("{}") };
         task.must_serve.routes.extend(served.then(|| "a.test".into()));
         let probe = Probe::of_routes(&task, Ipv4Addr::LOCALHOST).remove(0);

@@ -10,6 +10,7 @@ pub(crate) mod capacity;
 mod certificates;
 mod closing_networks;
 mod cluster;
+mod duties;
 mod encryption;
 mod endpoint;
 mod eviction;

@@ -2,7 +2,7 @@
 
 use super::service::existing;
 use super::{
-    Step, gates, images, job, node, rebalance, safe_defaults, slot, task_endpoints, version, volume,
+    Step, duties, gates, images, job, node, rebalance, safe_defaults, slot, task_endpoints, version, volume,
 };
 use crate::limits::{MAX_SLOTS, MAX_TASKS, MAX_TASKS_PER_COMMAND};
 use crate::{ChangeTasks, Event, NewTask, Refusal, Reply, TaskChange, endpoints_of_task};
@@ -130,7 +130,7 @@ fn place_one(
         stack: service.stack.clone(),
         is_probed: service.is_probed(new.version),
         has_safe_defaults: service.has_safe_defaults,
-        must_serve: safe_defaults::duties(step.state, service, SlotId::new(new.slot, new.node)),
+        must_serve: duties::of_new_task(step.state, service, SlotId::new(new.slot, new.node)),
         is_fallback: false,
     };
     if step.state.has_slots() {
