@@ -381,6 +381,24 @@ fn step_runs_beside_the_old_task_on_the_node_of_its_volume() {
 }
 
 #[test]
+fn step_reserves_a_new_volume_that_the_held_task_has_given_up() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, read("v1", TWO_STEPS, r#"{"Replicated": {"Replicas": 1}}"#, VOLUME));
+    cluster.lead();
+    cluster.work();
+    cluster.lead();
+    let held = cluster.live(1).remove(0);
+    cluster.ask(Command::StopTasks(vec![held.id]));
+    cluster.work();
+    assert_eq!(cluster.state.volumes().len(), 0);
+    let job = cluster.state.services().find(|service| service.id != id(1)).unwrap().clone();
+    for command in cluster.plan(&job).commands {
+        cluster.ask(command);
+    }
+    assert_eq!(Vec::from_iter(cluster.state.volumes().map(|volume| volume.node)), [held.node]);
+}
+
+#[test]
 fn slot_whose_volume_is_away_does_not_hold_up_the_hook() {
     let volume = VOLUME.replace(r#""data""#, r#""data-{{.Task.Slot}}""#);
     let database = |image| read(image, TWO_STEPS, THREE, &volume);

@@ -10,7 +10,9 @@ use crate::{ReassignVolumes, Refusal, Reply};
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{NodeId, NodeState, Service, ServiceMode, TENANT_LEVEL, Task, TaskId, Volume};
+use swarm_model::{
+    NodeId, NodeState, SAFE_DEFAULTS_LEVEL, Service, ServiceMode, TENANT_LEVEL, Task, TaskId, Volume,
+};
 
 /// Rejects a task that would run on a node without its data, or start beside a user of a volume that is on its way out.
 pub fn check(step: &Step<'_>, service: &Service, task: &Task) -> Result<(), Refusal> {
@@ -125,6 +127,11 @@ pub fn claim(step: &mut Step<'_>, service: &Service, task: &Task) {
         };
         if gets_own_record(step, service, task, name) {
             step.state.put_volume(record(step, task, name, has_data), &mut step.events);
+        } else if step.state.feature_level() >= SAFE_DEFAULTS_LEVEL
+            && let Some(reservation) =
+                step.state.step_owner(service).and_then(|owner| reservation_for_step(step, owner, task, name))
+        {
+            step.state.put_volume(reservation, &mut step.events);
         }
     }
 }
@@ -169,26 +176,37 @@ fn note_hidden_files(step: &mut Step<'_>, task: &Task, name: &str) {
     }
 }
 
-/// A step writes to the volume of its service, whose held task may have given up the reservation meanwhile.
+/// A step writes to the volume of its service.
 fn note_data_of_step(step: &mut Step<'_>, owner: &Service, task: &Task, name: &str) {
-    let of_owner =
-        |slot| Task { service: owner.id, service_name: owner.spec.name.clone(), slot, ..task.clone() };
-    let ServiceMode::Replicated { replicas } = owner.spec.mode else {
-        return global_volume::note_data(step, &of_owner(0));
-    };
+    if !matches!(owner.spec.mode, ServiceMode::Replicated { .. }) {
+        return global_volume::note_data(step, &as_task_of(owner, 0, task));
+    }
     let mut here: Vec<Volume> =
         step.state.volumes_named(name).filter(|volume| volume.node == task.node).cloned().collect();
-    if here.is_empty() {
-        let lacks_volume = |slot: &u32| {
-            owner.volumes_of(owner.version, *slot).iter().any(|used| used == name)
-                && step.state.volume_for(owner, *slot, name).is_none_or(|home| !home.has_data)
-        };
-        let slot = (1..=replicas.max(1)).find(lacks_volume).filter(|_| step.state.room_for_volumes() > 0);
-        here.extend(slot.map(|slot| record(step, &of_owner(slot), name, false)));
-    }
+    here.extend(reservation_for_step(step, owner, task, name));
     for volume in here.into_iter().filter(|volume| !volume.has_data) {
         step.state.put_volume(Volume { has_data: true, ..volume }, &mut step.events);
     }
+}
+
+/// A record for the service of a step, if the volume has none on its node. The held task may have given up the reservation meanwhile.
+fn reservation_for_step(step: &Step<'_>, owner: &Service, task: &Task, name: &str) -> Option<Volume> {
+    let ServiceMode::Replicated { replicas } = owner.spec.mode else { return None };
+    if step.state.volumes_named(name).any(|volume| volume.node == task.node)
+        || step.state.room_for_volumes() == 0
+    {
+        return None;
+    }
+    let lacks_volume = |slot: &u32| {
+        owner.volumes_of(owner.version, *slot).iter().any(|used| used == name)
+            && step.state.volume_for(owner, *slot, name).is_none_or(|home| !home.has_data)
+    };
+    let slot = (1..=replicas.max(1)).find(lacks_volume)?;
+    Some(record(step, &as_task_of(owner, slot, task), name, false))
+}
+
+fn as_task_of(owner: &Service, slot: u32, task: &Task) -> Task {
+    Task { service: owner.id, service_name: owner.spec.name.clone(), slot, ..task.clone() }
 }
 
 /// Records that the current data of a volume is on the task's node.
