@@ -20,7 +20,7 @@ use crate::place::Placer;
 use crate::prerequisites::check_prerequisites;
 use crate::rebalance::FailingNodes;
 use crate::side_by_side::{Fit, SideBySide, is_any_on_trial, is_only_running, is_room_borrowed, may_any_fit};
-use crate::slots::{ServiceView, SlotView};
+use crate::slots::ServiceView;
 use crate::steps::Steps;
 use crate::target::Target;
 use crate::timers::Timers;
@@ -202,7 +202,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
     }
 
     /// Call this after all slots have been visited. It also ends the fallbacks of a rollout that has failed.
-    pub fn finish_side_by_side(&mut self, kept: &[&SlotView<'a>]) {
+    pub fn finish_side_by_side(&mut self, kept: &[&'a Task]) {
         let changes = core::mem::take(&mut self.side_by_side).finish(self.view, kept);
         self.steps.changes.extend(changes);
     }
@@ -476,6 +476,9 @@ impl<'v, 'a> Replacer<'v, 'a> {
     fn release(&mut self, target: &Target<'v, 'a>, held: &Task) -> Result<(), Blocked> {
         self.check_start(target)?;
         self.steps.changes.push(self.placer.release(target, held)?);
+        if self.is_on_trial(target) {
+            self.side_by_side.note_starting();
+        }
         Ok(())
     }
 

@@ -67,14 +67,14 @@ impl<'a> SideBySide<'a> {
         }
     }
 
-    /// Call this after all slots have been visited. `kept`: the slots that the update scales away once it has succeeded.
-    pub fn finish(self, view: &ServiceView<'a>, kept: &[&SlotView<'a>]) -> Vec<TaskChange> {
+    /// Call this after all slots have been visited. `kept`: the tasks that the update scales away once it has succeeded.
+    pub fn finish(self, view: &ServiceView<'a>, kept: &[&'a Task]) -> Vec<TaskChange> {
         let is_settled = !self.is_any_starting && !self.is_any_watched;
         let stopped = BTreeSet::from_iter(self.dispensable.iter().filter(|_| is_settled).map(|task| task.id));
         let has_switched = !self.is_any_starting && !self.relieved.is_empty();
         let tasks = view.wanted.iter().flat_map(SlotView::live).filter(|task| !stopped.contains(&task.id));
         let wanted = tasks.map(|task| (task, has_switched && self.relieved.contains(&task.id)));
-        let surplus = kept.iter().flat_map(|slot| slot.live()).map(|task| (task, has_switched));
+        let surplus = kept.iter().map(|task| (*task, has_switched));
         let changed = wanted.chain(surplus).filter(|(task, is_fallback)| task.is_fallback != *is_fallback);
         let fallbacks = changed.map(|(task, is_fallback)| TaskChange::SetFallback(task.id, is_fallback));
         fallbacks.chain(stopped.iter().copied().map(TaskChange::Stop)).collect()

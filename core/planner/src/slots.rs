@@ -104,16 +104,19 @@ impl<'a> ServiceView<'a> {
         )
     }
 
+    /// True if the slot has a task of the current version.
+    pub fn has_begun(&self, slot: &SlotView<'_>) -> bool {
+        slot.live().any(|task| task.version == self.service.version)
+    }
+
     /// The recorded slots, scaled up or down to `replicas`. New slots first take the numbers that still have a volume,
     /// those with the newest data first.
     fn replicas(&self, slots: &SlotMap<'a>, replicas: usize) -> BTreeSet<SlotId> {
         let recorded: Vec<&SlotView<'a>> = slots.values().filter(|slot| slot.record.is_some()).collect();
         let mut wanted: BTreeSet<SlotId> = recorded.iter().map(|slot| slot.id).collect();
         // The surplus may stay for the whole update, which must not move from one slot to another in that time.
-        let has_begun = |slot: &&SlotView<'a>| {
-            self.is_scaled_down_by_update() && slot.live().any(|task| task.version == self.service.version)
-        };
-        let (begun, others): (Vec<_>, Vec<_>) = recorded.into_iter().partition(has_begun);
+        let is_preferred = |slot: &&SlotView<'a>| self.is_scaled_down_by_update() && self.has_begun(slot);
+        let (begun, others): (Vec<_>, Vec<_>) = recorded.into_iter().partition(is_preferred);
         for candidates in [others, begun] {
             for id in self.first_to_remove(&candidates, wanted.len().saturating_sub(replicas)) {
                 wanted.remove(&id);
@@ -175,8 +178,7 @@ impl<'a> ServiceView<'a> {
         let version = self.service.version;
         let is_open =
             |id: &SlotId| slots.get(id).is_none_or(|slot| slot.result(self.service, version).is_none());
-        let has_begun =
-            |id: &SlotId| slots.get(id).is_some_and(|slot| slot.live().any(|task| task.version == version));
+        let has_begun = |id: &SlotId| slots.get(id).is_some_and(|slot| self.has_begun(slot));
         let open = || (1..=completions).map(SlotId::Replica).filter(is_open);
         let mut wanted: BTreeSet<SlotId> = open().filter(has_begun).collect();
         let free = (concurrent as usize).saturating_sub(wanted.len());

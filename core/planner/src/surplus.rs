@@ -2,35 +2,37 @@
 
 use crate::budget::Budget;
 use crate::classify::is_evicted;
-use crate::obstacle::Prospect;
+use crate::obstacle::{Prospect, WaitCause, Waiting};
 use crate::pace::has_been_tried;
 use crate::replace::Replacer;
 use crate::slots::{ServiceView, SlotView};
 use crate::status::SlotStatus;
-use alloc::collections::BTreeSet;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use swarm_model::{ServiceMode, Task};
 use swarm_state::TaskChange;
 
-/// The slots that an update scales away, and whose tasks stay until the new version is stable. They go sooner if it may need their room.
-pub fn kept_as_fallback<'v, 'a>(
-    view: &'v ServiceView<'a>,
-    replacer: &Replacer<'_, 'a>,
-) -> Vec<&'v SlotView<'a>> {
+/// One task of each slot that an update scales away. They stay until the new version is stable, unless that lacks room and other tasks serve.
+pub fn kept_as_fallback<'a>(view: &ServiceView<'a>, replacer: &Replacer<'_, 'a>) -> Vec<&'a Task> {
     let Replacer { pace, steps, .. } = replacer;
     let is_stable = steps.statuses.iter().all(|status| matches!(status, SlotStatus::Stable));
-    let lacks_room = steps.waiting.iter().any(|waiting| waiting.prospect == Prospect::NoRoom);
-    if !pace.is_side_by_side || !view.is_scaled_down_by_update() || is_stable || lacks_room {
+    let serves = |task: &&Task| task.is_running() && !view.is_lost(task) && !cannot_stay(view, task);
+    let needs_room =
+        |waiting: &Waiting| waiting.prospect == Prospect::NoRoom && waiting.cause != WaitCause::NameOrPort;
+    let makes_room = steps.waiting.iter().any(needs_room)
+        && view.wanted.iter().flat_map(SlotView::live).any(|task| serves(&task));
+    if !pace.is_side_by_side || !view.is_scaled_down_by_update() || is_stable || makes_room {
         return Vec::new();
     }
-    let serves = |task: &Task| task.is_running() && !view.is_lost(task) && !cannot_stay(view, task);
-    let is_old = |task: &Task| task.version != view.service.version;
-    view.surplus.iter().filter(|slot| slot.live().any(serves) && slot.live().all(is_old)).collect()
+    let not_begun = view.surplus.iter().filter(|slot| !view.has_begun(slot));
+    not_begun.filter_map(|slot| slot.live().filter(serves).min_by_key(|task| task.created_ms)).collect()
 }
 
-pub fn remove<'a>(view: &ServiceView<'a>, replacer: &mut Replacer<'_, 'a>, kept: &[&SlotView<'a>]) {
-    let kept = BTreeSet::from_iter(kept.iter().map(|slot| slot.id));
-    let recorded = view.surplus.iter().filter(|slot| slot.record.is_some() && !kept.contains(&slot.id));
+pub fn remove<'a>(view: &ServiceView<'a>, replacer: &mut Replacer<'_, 'a>, kept: &[&Task]) {
+    let kept = BTreeMap::from_iter(kept.iter().map(|task| (task.slot_id(), task.id)));
+    let is_extra = |task: &&Task| kept.get(&task.slot_id()).is_some_and(|id| *id != task.id);
+    replacer.steps.changes.extend(view.surplus.iter().flat_map(SlotView::live).filter(is_extra).map(stop));
+    let recorded = view.surplus.iter().filter(|slot| slot.record.is_some() && !kept.contains_key(&slot.id));
     let Replacer { budget, steps, .. } = replacer;
     match view.service.spec.mode {
         ServiceMode::Replicated { replicas: 0 } => steps.changes.extend(recorded.map(remove_slot)),

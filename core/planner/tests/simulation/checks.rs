@@ -3,6 +3,7 @@
 use crate::app::{Behavior, Kind, MAX_ATTEMPTS};
 use crate::host::Attempt;
 use crate::releases::STACK;
+use crate::safe_defaults::is_scaled_down;
 use crate::world::{Checked, World};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::*;
@@ -200,7 +201,14 @@ impl World {
         })?;
         self.seen.insert("slot taken down".into());
         self.ledger.taken_down.insert((service.id, slot));
-        let down = self.ledger.taken_down.iter().filter(|(id, _)| *id == service.id).count();
+        // A hook can take an hour, so a slot that waits for it holds up no drain.
+        let awaits_hook = |task: &Task| {
+            task.is_live() && service.gates.awaiting_hook.contains(&service.container_of(task.version))
+        };
+        let counts = |(id, slot): &&(ServiceId, SlotId)| {
+            *id == service.id && !state.tasks_in(id, *slot).any(awaits_hook)
+        };
+        let down = self.ledger.taken_down.iter().filter(counts).count();
         require(down <= app.parallelism as usize, || {
             format!("O1: {down} slots of {} are down at once", app.name)
         })
@@ -290,7 +298,9 @@ impl World {
                 .tasks_in(id, *slot)
                 .any(|task| task.is_live() && task.is_running() && !is_task_lost(before, task, 0))
         };
-        require(!had.difference(&has).any(runs) || has.iter().all(runs), || {
+        let is_by_update =
+            before.service(id).is_some_and(|service| service.has_safe_defaults && is_scaled_down(service));
+        require(is_by_update || !had.difference(&has).any(runs) || has.iter().all(runs), || {
             "O4: a running task was removed, and one that does not run was kept".into()
         })
     }

@@ -18,7 +18,7 @@ fn is_stateless_site(service: &Service, state: &State) -> bool {
 }
 
 /// True if the current version has some replicas, but fewer than the stable one.
-fn is_scaled_down(service: &Service) -> bool {
+pub fn is_scaled_down(service: &Service) -> bool {
     let replicas =
         |spec: &StoredSpec| if let ServiceMode::Replicated { replicas } = spec.mode { replicas } else { 0 };
     service

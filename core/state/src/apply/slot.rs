@@ -61,10 +61,12 @@ pub fn follow_tasks(step: &mut Step<'_>, service: ServiceId, id: SlotId) {
     if !has_task_of_own_version && let Some(first) = live.first() {
         slot.version = first.version;
     }
-    // A slot may return to the stable version while a hook runs, and must not get new attempts then.
+    // A slot may return to the stable version or that of another slot while a hook runs, and must not get new attempts then.
+    let keeps_earlier = step.state.feature_level() >= SAFE_DEFAULTS_LEVEL && service.is_gated();
     let stable = service.stable_version().filter(|_| step.state.feature_level() >= SAFE_DEFAULTS_LEVEL);
+    let earlier = || service.earlier.keys().copied().filter(|_| keeps_earlier).chain(stable);
     let versions =
-        || live.iter().map(|task| task.version).chain([slot.version, service.version]).chain(stable);
+        || live.iter().map(|task| task.version).chain([slot.version, service.version]).chain(earlier());
     slot.runs.retain(|runs| versions().any(|version| service.container_of(version) == runs.container));
     if slot != *before {
         step.state.put_slot(slot);

@@ -119,7 +119,13 @@ impl World {
         match self.below(100) {
             0..35 => {
                 self.note(format!("roll {} back", app.name));
-                return self.update(id, ServiceChange::Back, false);
+                self.update(id, ServiceChange::Back, false)?;
+                // Undoing a change of the replica count is scaling too.
+                return if self.apps[&id].tag == app.tag {
+                    self.check_interference(id, &app)
+                } else {
+                    Ok(())
+                };
             }
             35..75 if app.kind == Kind::Web => app.replicas = self.pick(&[0, 1, 3]),
             _ => app.tag = self.new_tag(),
