@@ -115,7 +115,8 @@ impl<'a> ServiceView<'a> {
         let recorded: Vec<&SlotView<'a>> = slots.values().filter(|slot| slot.record.is_some()).collect();
         let mut wanted: BTreeSet<SlotId> = recorded.iter().map(|slot| slot.id).collect();
         // The surplus may stay for the whole update, which must not move from one slot to another in that time.
-        let is_preferred = |slot: &&SlotView<'a>| self.is_scaled_down_by_update() && self.has_begun(slot);
+        let prefers_begun = self.is_scaled_down_by_update() && self.service.spec.local_volumes.is_empty();
+        let is_preferred = |slot: &&SlotView<'a>| prefers_begun && self.has_begun(slot);
         let (begun, others): (Vec<_>, Vec<_>) = recorded.into_iter().partition(is_preferred);
         for candidates in [others, begun] {
             for id in self.first_to_remove(&candidates, wanted.len().saturating_sub(replicas)) {

@@ -341,15 +341,39 @@ fn tasks_share_a_volume_only_if_neither_can_write_to_it() {
 }
 
 #[test]
-fn any_service_that_listened_has_to_listen_again_but_keeps_its_order() {
-    let worker =
-        |image| site(image, &[("/EndpointSpec", json!({})), ("/Mode/Replicated/Replicas", json!(1))]);
-    let mut cluster = Cluster::serving(worker("v1"));
-    let start =
-        StartStatus { serves: Serving { listens: true, ..Serving::default() }, ..StartStatus::default() };
-    cluster.report_status(cluster.ids_with("v1")[0], |status| TaskStatus { start, ..status });
-    cluster.deploy_as(worker("v2"), SAFE);
-    assert_eq!((cluster.images().as_str(), cluster.tasks_with("v2")[0].must_serve.listens), ("v2", true));
+fn service_on_the_network_of_a_site_has_to_listen_again_and_starts_first_if_it_serves_http() {
+    for (has_site, http_port, images, must_listen) in
+        [(false, Some(80), "v2", false), (true, None, "v2", true), (true, Some(80), "v1 v2", true)]
+    {
+        let mut cluster = Cluster::new();
+        let spec = NetworkSpec::new("back".parse().unwrap(), Driver::Overlay);
+        cluster.ask(Command::CreateNetwork(CreateNetwork {
+            id: id(7),
+            spec,
+            avoid: Vec::new(),
+            is_ingress: false,
+        }));
+        let networks = vec![ServiceNetwork { network: id(7), aliases: Vec::new(), macvlan: None }];
+        let one = [("/EndpointSpec", json!({})), ("/Mode/Replicated/Replicas", json!(1))];
+        let backend = |image| StoredSpec { networks: networks.clone(), ..site(image, &one) };
+        cluster.create(1, backend("v1"));
+        if has_site {
+            cluster.create(
+                2,
+                StoredSpec { networks: networks.clone(), ..site("v1", &[("/Name", json!("proxy"))]) },
+            );
+        }
+        cluster.run_for(MINUTE_MS);
+        let serves =
+            Serving { listens: true, http_ports: http_port.into_iter().collect(), ..Serving::default() };
+        let start = StartStatus { serves, ..StartStatus::default() };
+        cluster.report_status(cluster.ids_with("v1")[0], |status| TaskStatus { start, ..status });
+        cluster.deploy_as(backend("v2"), SAFE);
+        assert_eq!(
+            (cluster.images().as_str(), cluster.tasks_with("v2")[0].must_serve.listens),
+            (images, must_listen)
+        );
+    }
 }
 
 #[test]

@@ -20,7 +20,7 @@ pub fn of_new_task(state: &State, service: &Service, slot: SlotId) -> Serving {
     let mut duties = started.take(MAX_COMPARED).map(passed_on).reduce(in_common).unwrap_or_default();
     follow_new_names(&mut duties, service);
     duties.ports.retain(|port| service.ports.iter().any(|open| open.port.host_port() == port.host_port()));
-    duties.listens &= !service.spec.is_site();
+    duties.listens = duties.listens && !service.spec.is_site() && state.may_be_called_by_site(service);
     let is_update =
         service.update.as_ref().is_some_and(|update| update.phase.is_open() && !update.phase.is_rollback());
     // Only a new version has something to prove. Any other task need only show that its program has started.

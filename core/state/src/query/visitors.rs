@@ -15,6 +15,11 @@ impl State {
             || (any_task(|serving| !serving.http_ports.is_empty()) && self.shares_network_with_site(service))
     }
 
+    /// Like [`Self::has_visitors`], but a queue worker with a port for metrics may pass too.
+    pub(crate) fn may_be_called_by_site(&self, service: &Service) -> bool {
+        self.is_needed_by_site(service) || self.shares_network_with_site(service)
+    }
+
     /// True if a site of its stack depends on the service, perhaps through others.
     fn is_needed_by_site(&self, service: &Service) -> bool {
         let stack = service.stack.as_deref().unwrap_or_default();
