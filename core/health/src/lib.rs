@@ -19,6 +19,7 @@
 extern crate alloc;
 
 mod area;
+mod bad_release;
 mod board;
 mod cluster;
 pub mod commands;
@@ -56,12 +57,13 @@ pub mod tunnels;
 mod two_managers;
 
 pub use area::Area;
+pub use bad_release::{BadRelease, lead_with_bad_releases};
 pub use board::Board;
 pub use cluster::{
-    AddressShortage, Answers, BackupFacts, BadRelease, ClusterCheck, ClusterFacts, ClusterReport, JOB_FAILED,
-    JobProblem, ManagerFacts, NodeFacts, ReleaseFacts, SERVICE_FAILS, SERVICE_HOOK_FAILED,
-    SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble, SharedName, lead_with_bad_releases, service_down,
-    shared_writes_note, slow_start_note, unprotected_note, waiting_canaries_note,
+    AddressShortage, Answers, BackupFacts, ClusterCheck, ClusterFacts, ClusterReport, JOB_FAILED, JobProblem,
+    ManagerFacts, NodeFacts, ReleaseFacts, SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED,
+    ServiceFacts, ServiceTrouble, SharedName, service_down, shared_writes_note, slow_start_note,
+    unprotected_note, waiting_canaries_note,
 };
 pub use confirm::Confirmation;
 pub use encryption::encrypted_lost;

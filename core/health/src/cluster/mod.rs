@@ -6,7 +6,6 @@
 
 mod addresses;
 mod backups;
-mod bad_release;
 mod findings;
 mod jobs;
 mod releases;
@@ -19,7 +18,6 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 pub use backups::{BackupFacts, unprotected_note};
-pub use bad_release::{BadRelease, lead_with_bad_releases};
 use findings::{legacy_finding, no_leader, shared_name, without_session};
 pub use jobs::{JOB_FAILED, JobProblem};
 pub use releases::ReleaseFacts;

@@ -1,6 +1,6 @@
 //! Puts a site that a new version has taken down, or may have, at the top of the list, with the way back.
 
-use super::services::SERVICE_FAILS;
+use crate::cluster::SERVICE_FAILS;
 use crate::commands::{roll_service_back, roll_stack_back, show_service_logs};
 use crate::sites::is_fault_of_program;
 use crate::{ClusterFinding, Finding, Severity};
