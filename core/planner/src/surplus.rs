@@ -12,16 +12,20 @@ use alloc::vec::Vec;
 use swarm_model::{ServiceMode, Task};
 use swarm_state::TaskChange;
 
-/// One task of each slot that an update scales away. They stay until the new version is stable, unless that lacks room and other tasks serve.
+/// One task of each slot that an update scales away. They stay until the new version is stable, unless it needs their room while
+/// other tasks serve.
 pub fn kept_as_fallback<'a>(view: &ServiceView<'a>, replacer: &Replacer<'_, 'a>) -> Vec<&'a Task> {
     let Replacer { pace, steps, .. } = replacer;
+    if !pace.is_side_by_side || !view.is_scaled_down_by_update() {
+        return Vec::new();
+    }
     let is_stable = steps.statuses.iter().all(|status| matches!(status, SlotStatus::Stable));
     let serves = |task: &&Task| task.is_running() && !view.is_lost(task) && !cannot_stay(view, task);
     let needs_room =
         |waiting: &Waiting| waiting.prospect == Prospect::NoRoom && waiting.cause != WaitCause::NameOrPort;
     let makes_room = steps.waiting.iter().any(needs_room)
         && view.wanted.iter().flat_map(SlotView::live).any(|task| serves(&task));
-    if !pace.is_side_by_side || !view.is_scaled_down_by_update() || is_stable || makes_room {
+    if is_stable || makes_room {
         return Vec::new();
     }
     let not_begun = view.surplus.iter().filter(|slot| !view.has_begun(slot));

@@ -175,6 +175,15 @@ impl Cluster {
         assert_eq!(self.ask(Command::UpdateSettings(change)), Reply::Done);
     }
 
+    fn create_network(&mut self, n: u64, spec: NetworkSpec) {
+        self.ask(Command::CreateNetwork(CreateNetwork {
+            id: id(n),
+            spec,
+            avoid: Vec::new(),
+            is_ingress: false,
+        }));
+    }
+
     fn create(&mut self, n: u64, spec: StoredSpec) {
         let create = CreateService { id: id(n), spec, release: ReleasePart::default() };
         let reply = self.ask(Command::CreateService(Box::new(create)));
@@ -697,12 +706,7 @@ fn full_network_is_a_reason_and_causes_no_writes() {
     let mut cluster = Cluster::new();
     let ipam = vec![IpamConfig { subnet: Some("10.77.0.0/29".parse().unwrap()), ..IpamConfig::default() }];
     let spec = NetworkSpec { ipam, ..NetworkSpec::new("tiny".parse().unwrap(), Driver::Overlay) };
-    cluster.ask(Command::CreateNetwork(CreateNetwork {
-        id: id(7),
-        spec,
-        avoid: Vec::new(),
-        is_ingress: false,
-    }));
+    cluster.create_network(7, spec);
     let networks = vec![ServiceNetwork { network: id(7), aliases: Vec::new(), macvlan: None }];
     let update = UpdateRules { order: UpdateOrder::StartFirst, ..UpdateRules::default() };
     cluster.create(1, StoredSpec { networks, update, ..replicated(6) });

@@ -48,18 +48,14 @@ fn suspected(state: &State, history: &StackHistory, now_ms: u64) -> Vec<BadRelea
     };
     let Some(release) = release_of_version(state, first) else { return Vec::new() };
     let has_data = replaced.iter().any(|service| has_writable_data(&service.spec));
+    let changed_for =
+        |site: &Service| *replaced.iter().find(|service| service.id == site.id).unwrap_or(first);
     let sites =
         state.services().filter(|service| service.stack == first.stack && state.has_visitors(service));
     sites
         .map(|site| BadRelease {
             service: site.spec.name.to_string(),
-            changed: replaced
-                .iter()
-                .find(|service| service.id == site.id)
-                .unwrap_or(first)
-                .spec
-                .name
-                .to_string(),
+            changed: changed_for(site).spec.name.to_string(),
             release: Some(release.clone()),
             has_data,
             has_succeeded: true,

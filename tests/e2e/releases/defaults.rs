@@ -106,7 +106,7 @@ mod slow {
     }
 
     #[test]
-    fn version_that_responds_with_errors_gets_no_request_in_the_mesh_or_behind_a_proxy() {
+    fn version_with_server_errors_gets_no_request_without_a_route() {
         let proxy = format!(
             "  proxy: {{image: {IMAGE}, init: true, command: nc -ll -p 81 -e nc web 80, ports: ['8080:81']}}\n"
         );

@@ -28,12 +28,7 @@ impl Cluster {
     fn with_database(web: StoredSpec) -> Self {
         let mut cluster = Self::new();
         let spec = NetworkSpec::new("back".parse().unwrap(), Driver::Overlay);
-        cluster.ask(Command::CreateNetwork(CreateNetwork {
-            id: id(7),
-            spec,
-            avoid: Vec::new(),
-            is_ingress: false,
-        }));
+        cluster.create_network(7, spec);
         cluster.create(1, on_network(web));
         cluster.settle();
         cluster.create(2, on_network(with_volume("db", 1, "data")));

@@ -299,7 +299,7 @@ fn replicas_that_an_update_scales_away_go_first_if_it_needs_their_room() {
 }
 
 #[test]
-fn only_task_starts_first_on_a_node_with_memory_or_else_stops_first_where_it_ran() {
+fn only_task_moves_to_a_node_with_memory_or_stops_first_on_its_own() {
     let one = [("/Mode/Replicated/Replicas", json!(1))];
     for (short_nodes, fewest) in [(2, 1), (usize::MAX, 0)] {
         let mut cluster = Cluster::serving(site("v1", &one));
@@ -341,18 +341,13 @@ fn tasks_share_a_volume_only_if_neither_can_write_to_it() {
 }
 
 #[test]
-fn service_on_the_network_of_a_site_has_to_listen_again_and_starts_first_if_it_serves_http() {
+fn backend_has_to_listen_again_and_starts_first_if_it_serves_http() {
     for (has_site, http_port, images, must_listen) in
         [(false, Some(80), "v2", false), (true, None, "v2", true), (true, Some(80), "v1 v2", true)]
     {
         let mut cluster = Cluster::new();
         let spec = NetworkSpec::new("back".parse().unwrap(), Driver::Overlay);
-        cluster.ask(Command::CreateNetwork(CreateNetwork {
-            id: id(7),
-            spec,
-            avoid: Vec::new(),
-            is_ingress: false,
-        }));
+        cluster.create_network(7, spec);
         let networks = vec![ServiceNetwork { network: id(7), aliases: Vec::new(), macvlan: None }];
         let one = [("/EndpointSpec", json!({})), ("/Mode/Replicated/Replicas", json!(1))];
         let backend = |image| StoredSpec { networks: networks.clone(), ..site(image, &one) };

@@ -8,7 +8,7 @@ use swarm_model::{HttpRoute, Protocol, SAFE_DEFAULTS_LEVEL, Service, Serving, Sl
 /// Placing a task compares only so many others, so that it costs the same in a large service.
 const MAX_COMPARED: usize = 8;
 
-/// What a new task in this slot has to serve: all that its predecessors have in common. One that never came up passes on its own duties.
+/// A new task has to serve all that its predecessors have served in common. A predecessor that never became ready passes on its own duties.
 pub fn of_new_task(state: &State, service: &Service, slot: SlotId) -> Serving {
     if !service.has_safe_defaults {
         return Serving::default();
@@ -79,8 +79,8 @@ fn http_targets(served: &Serving, service: &Service) -> BTreeSet<u16> {
     routed.chain(published.map(|port| port.target)).chain(unpublished).collect()
 }
 
-/// What is served by the services from which the open release transfers something to this one. A node ignores the ports that its task
-/// does not publish. The holders may be gone when a task gets the ports, so the task that was prepared before passes them on.
+/// The open release may transfer ports from other services, the holders, to this one. Returns what their tasks serve. A node ignores the
+/// ports that its task does not publish. The holders may be gone when a task gets the ports, so an earlier held task passes them on.
 fn served_by_holders<'s>(state: &'s State, service: &Service) -> Vec<&'s Serving> {
     let steps = state.release_involving(service).into_iter().flat_map(|(_, run)| &run.steps);
     let own = steps.filter(|step| step.name == service.spec.name.as_str());
