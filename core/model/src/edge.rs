@@ -1,7 +1,8 @@
 //! The part of the assignment that only edge nodes get, while the cluster has HTTP routes.
 
 use crate::{
-    ClusterId, Endpoint, HttpChallenge, HttpRoute, KeyText, ServiceId, SiteName, routes_needing_login_checks,
+    ClusterId, Endpoint, HostPort, HttpChallenge, HttpRoute, KeyText, Protocol, ServiceId, SiteName,
+    routes_needing_login_checks,
 };
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -35,6 +36,10 @@ pub struct EdgeAssignment {
 }
 
 impl EdgeAssignment {
+    pub fn listens_on(&self, port: HostPort) -> bool {
+        port.protocol == Protocol::Tcp && [self.http_port, self.https_port].contains(&port.port)
+    }
+
     /// The assignment of a node below `LOGIN_LEVEL`. Routes that need a check lead to a service that does not exist. If they were left
     /// out, a shorter path or a wildcard would get their requests.
     pub fn with_logins_closed(&self) -> Self {

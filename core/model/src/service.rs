@@ -442,6 +442,11 @@ impl Service {
         stable.map(|stable| &*stable.spec)
     }
 
+    /// True also while it keeps the routes of [`Self::replaced_spec`].
+    pub fn is_routed(&self) -> bool {
+        !self.spec.routes.is_empty() || self.replaced_spec().is_some_and(|spec| !spec.routes.is_empty())
+    }
+
     /// See [`Self::probed_from`].
     pub fn is_probed(&self, version: Revision) -> bool {
         self.probed_from.is_some_and(|first| self.container_of(version) >= first)

@@ -218,10 +218,10 @@ impl State {
         events.extend(self.stack_events(self.service(&service.id), Some(&service)));
         self.indices.service_names.insert(service.spec.name.clone(), service.id);
         self.indices.spec_bytes += size::of_versions(&service);
-        if service.spec.routes.is_empty() {
-            self.indices.routed_services.remove(&service.id);
-        } else {
+        if service.is_routed() {
             self.indices.routed_services.insert(service.id);
+        } else {
+            self.indices.routed_services.remove(&service.id);
         }
         let (id, labels) = (service.id, self.labels_of_tasks(&service));
         let Some(before) = self.tables.services.insert(id, Arc::new(service)) else { return };

@@ -70,6 +70,12 @@ impl Mesh {
         let mut services: BTreeMap<HostPort, Service> = BTreeMap::new();
         for endpoint in assigned.balanced_endpoints() {
             for (port, target) in targets(assigned, endpoint, gateway_ip_of(endpoint.sandbox)) {
+                // While an update replaces routes with such a port, or the reverse, the proxy reaches the tasks of the other version.
+                if !endpoint.readiness.is_ready()
+                    && assigned.edge.as_ref().is_some_and(|edge| edge.listens_on(port))
+                {
+                    continue;
+                }
                 let service = services.entry(port).or_default();
                 service.ingress.push(target);
                 if endpoint.prefers_local() && endpoint.node == assigned.node() {

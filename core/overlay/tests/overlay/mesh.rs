@@ -315,6 +315,26 @@ fn endpoint_that_is_not_ready_gets_no_new_connections() {
 }
 
 #[test]
+fn proxy_keeps_its_port_until_an_endpoint_that_publishes_it_is_ready() {
+    let mut world = world();
+    world.assigned.edge = Some(Arc::new(EdgeAssignment {
+        http_port: 80,
+        https_port: 443,
+        trusted_proxies: Vec::new(),
+        routes: Vec::new(),
+        challenges: Vec::new(),
+        certificates: None,
+        user_files: None,
+    }));
+    world.publish(1, 5, 80);
+    world.publish(1, 5, 8080);
+    for (readiness, ports) in [(Readiness::Starting, &[8080][..]), (Readiness::Ready, &[80, 8080])] {
+        world.endpoint(1, 0, 5).readiness = readiness;
+        assert_eq!(Vec::from_iter(world.mesh().ports_of_every_node()), ports);
+    }
+}
+
+#[test]
 fn flow_stays_with_an_endpoint_that_is_no_longer_ready() {
     let mut world = world();
     let alias = VirtualAddress { alias: "db".parse().unwrap(), ip: Ipv4Addr::new(10, 0, 1, 200) };

@@ -25,7 +25,9 @@ fn has_route(service: &Service, route: &HttpRoute) -> bool {
 
 /// Checks a service as it is about to be stored.
 pub fn check_service(state: &State, service: &Service) -> Result<(), Refusal> {
-    let others = || state.routed_services().filter(|other| other.id != service.id);
+    // Outgoing routes do not count, so that one release can replace them with a published port 80.
+    let others =
+        || state.routed_services().filter(|other| other.id != service.id && !other.spec.routes.is_empty());
     let routes = &service.spec.routes;
     if routes.is_empty() && others().next().is_none() {
         return Ok(());

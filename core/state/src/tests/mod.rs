@@ -23,6 +23,7 @@ mod network_labels;
 mod networks;
 mod nodes;
 mod open_transfers;
+mod outgoing_routes;
 mod ownership;
 mod pairs;
 mod port_modes;

@@ -14,11 +14,11 @@ use alloc::vec::Vec;
 use swarm_model::*;
 
 /// Service `n` of a stack.
-fn routed(stack: u64, n: u64, routes: &[&str]) -> StoredSpec {
+pub(super) fn routed(stack: u64, n: u64, routes: &[&str]) -> StoredSpec {
     StoredSpec { routes: routes.iter().map(|text| text.parse().unwrap()).collect(), ..in_stack(stack, n, 1) }
 }
 
-fn publishing(n: u64, port: ServicePort) -> StoredSpec {
+pub(super) fn publishing(n: u64, port: ServicePort) -> StoredSpec {
     StoredSpec { ports: vec![port], ..in_stack(n, n, 1) }
 }
 
@@ -45,7 +45,7 @@ fn issued(text: &str, revision: Revision) -> Command {
 
 /// Also checks that the changes lead each node to its complete assignment.
 #[track_caller]
-fn accept(log: &mut Log, command: Command) {
+pub(super) fn accept(log: &mut Log, command: Command) {
     let before: Vec<_> = (0..4).map(|n| (id(n), log.state.assigned(&id(n)))).collect();
     let reply = log.ask(command);
     assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
@@ -372,28 +372,4 @@ fn dropped_login_stays_until_the_tasks_of_its_version_stop() {
         }
         assert!(logins(&log).is_empty());
     }
-}
-
-#[test]
-fn route_that_an_update_drops_is_served_until_that_has_succeeded() {
-    let hosts =
-        |log: &Log| Vec::from_iter(log.state.edge().unwrap().routes.iter().map(|one| one.route.name()));
-    let succeed = |log: &mut Log| {
-        let version = log.state.service(&id(1)).unwrap().version;
-        let judge =
-            JudgeVersion { service: id(1), version, verdict: Verdict::Good, cause: None, if_revision: None };
-        accept(log, Command::JudgeVersion(judge));
-    };
-    let mut log = Log::with_engines();
-    accept(&mut log, service(1, routed(1, 1, &["a.test:80", "b.test:80"])));
-    succeed(&mut log);
-    let mut renamed = change(1, StoredSpec { template: "new".into(), ..routed(1, 1, &["c.test:80"]) });
-    let Command::UpdateService(update) = &mut renamed else { panic!() };
-    update.release.has_safe_defaults = true;
-    accept(&mut log, renamed);
-    assert_eq!(hosts(&log), ["a.test", "b.test", "c.test"]);
-    accept(&mut log, service(2, routed(2, 2, &["host=b.test,path=/api,target=80"])));
-    assert_eq!(hosts(&log), ["a.test", "b.test/api", "c.test"], "a host belongs to one stack");
-    succeed(&mut log);
-    assert_eq!(hosts(&log), ["b.test/api", "c.test"]);
 }
