@@ -8,6 +8,7 @@ mod canaries;
 mod cut_off;
 mod drain_safety;
 mod drains;
+mod duties;
 mod graces;
 mod hooks;
 mod image_cleanup;

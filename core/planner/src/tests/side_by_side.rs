@@ -5,7 +5,7 @@ use super::*;
 use serde_json::{Value, json};
 use swarm_services::read_service;
 
-const SAFE: ReleasePart = ReleasePart {
+pub(super) const SAFE: ReleasePart = ReleasePart {
     number: None,
     is_rollback: false,
     holds_start: false,
@@ -15,7 +15,7 @@ const SAFE: ReleasePart = ReleasePart {
 };
 
 /// Three replicas with a port in the mesh. Each change is a JSON pointer with its value.
-fn site(image: &str, changes: &[(&str, Value)]) -> StoredSpec {
+pub(super) fn site(image: &str, changes: &[(&str, Value)]) -> StoredSpec {
     let mut document = json!({
         "Name": "shop_web",
         "Labels": { STACK_LABEL: "shop" },
@@ -199,23 +199,6 @@ fn one_spare_node_lets_every_task_start_first() {
 }
 
 #[test]
-fn new_task_has_to_serve_what_the_old_ones_have_served() {
-    let mut cluster = Cluster::serving(site("v1", &[]));
-    let ports = [PublishedPort { protocol: Protocol::Tcp, published: 80, target: 80 }].into();
-    let serves =
-        Serving { ports, routes: ["shop.test".into()].into(), http_ports: [80].into(), listens: false };
-    for task in cluster.ids_with("v1") {
-        let start = StartStatus { serves: serves.clone(), ..StartStatus::default() };
-        cluster.report_status(task, |status| TaskStatus { start, ..status });
-    }
-    cluster.deploy_as(site("v2", &[]), SAFE);
-    assert_eq!(
-        Vec::from_iter(cluster.tasks_with("v2").into_iter().map(|task| task.must_serve)),
-        vec![serves; 3]
-    );
-}
-
-#[test]
 fn gap_of_a_single_task_is_predicted_with_its_reason() {
     let one = ("/Mode/Replicated/Replicas", json!(1));
     let reason = |changes: &[(&str, Value)]| {
@@ -337,67 +320,5 @@ fn tasks_share_a_volume_only_if_neither_can_write_to_it() {
         let mut cluster = Cluster::serving(site("v1", &mounting(before)));
         cluster.deploy_as(site("v2", &mounting(after)), SAFE);
         assert_eq!(cluster.images(), images, "{before} {after}");
-    }
-}
-
-#[test]
-fn backend_has_to_listen_again_and_starts_first_if_it_serves_http() {
-    for (has_site, http_port, images, must_listen) in
-        [(false, Some(80), "v2", false), (true, None, "v2", true), (true, Some(80), "v1 v2", true)]
-    {
-        let mut cluster = Cluster::new();
-        let spec = NetworkSpec::new("back".parse().unwrap(), Driver::Overlay);
-        cluster.create_network(7, spec);
-        let networks = vec![ServiceNetwork { network: id(7), aliases: Vec::new(), macvlan: None }];
-        let one = [("/EndpointSpec", json!({})), ("/Mode/Replicated/Replicas", json!(1))];
-        let backend = |image| StoredSpec { networks: networks.clone(), ..site(image, &one) };
-        cluster.create(1, backend("v1"));
-        if has_site {
-            cluster.create(
-                2,
-                StoredSpec { networks: networks.clone(), ..site("v1", &[("/Name", json!("proxy"))]) },
-            );
-        }
-        cluster.run_for(MINUTE_MS);
-        let serves =
-            Serving { listens: true, http_ports: http_port.into_iter().collect(), ..Serving::default() };
-        let start = StartStatus { serves, ..StartStatus::default() };
-        cluster.report_status(cluster.ids_with("v1")[0], |status| TaskStatus { start, ..status });
-        cluster.deploy_as(backend("v2"), SAFE);
-        assert_eq!(
-            (cluster.images().as_str(), cluster.tasks_with("v2")[0].must_serve.listens),
-            (images, must_listen)
-        );
-    }
-}
-
-#[test]
-fn new_route_or_published_port_has_to_serve_what_its_container_port_did() {
-    let port = |published| PublishedPort { protocol: Protocol::Tcp, published, target: 80 };
-    let published = |number: u16| {
-        let spec = vec![("/EndpointSpec/Ports", json!([{ "TargetPort": 80, "PublishedPort": number }]))];
-        (spec, Serving { ports: [port(number)].into(), http_ports: [number].into(), ..Serving::default() })
-    };
-    let routed = |host: &str| {
-        let spec =
-            vec![("/EndpointSpec", json!({})), ("/Labels/swarm.route.0", json!(format!("{host}:80/http")))];
-        (spec, Serving { routes: [host.into()].into(), ..Serving::default() })
-    };
-    for (before, serves) in [published(8080), routed("a.test")] {
-        for (after, expected) in [published(8081), routed("b.test")] {
-            let mut cluster = Cluster::serving(site("v1", &before));
-            for task in cluster.ids_with("v1") {
-                let start = StartStatus { serves: serves.clone(), ..StartStatus::default() };
-                cluster.report_status(task, |status| TaskStatus { start, ..status });
-            }
-            cluster.deploy_as(site("v2", &after), SAFE);
-            let duties = cluster.tasks_with("v2").remove(0).must_serve;
-            assert_eq!(duties.ports, expected.ports, "{before:?} {after:?}");
-            assert!(
-                duties.routes.is_superset(&expected.routes)
-                    && duties.http_ports.is_superset(&expected.http_ports),
-                "{duties:?}"
-            );
-        }
     }
 }

@@ -3,10 +3,13 @@
 use crate::State;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use swarm_model::{HttpRoute, Protocol, SAFE_DEFAULTS_LEVEL, Service, Serving, SlotId, Task};
+use swarm_model::{HttpRoute, Protocol, SAFE_DEFAULTS_LEVEL, Service, Serving, SlotId, StoredSpec, Task};
 
 /// Placing a task compares only so many others, so that it costs the same in a large service.
 const MAX_COMPARED: usize = 8;
+
+/// A port of the container.
+type Target = (Protocol, u16);
 
 /// A new task has to serve all that its predecessors have served in common. A predecessor that never became ready passes on its own duties.
 pub fn of_new_task(state: &State, service: &Service, slot: SlotId) -> Serving {
@@ -41,10 +44,20 @@ pub fn of_new_task(state: &State, service: &Service, slot: SlotId) -> Serving {
     duties.bounded()
 }
 
-/// An update may give a container port another route or published port. Those have to serve what the former ones did.
+/// An update may give a container port another number, route or published port. Those have to serve what the former ones did.
 fn follow_new_names(duties: &mut Serving, service: &Service) {
-    let http_targets = http_targets(duties, service);
-    let listened = BTreeSet::from_iter(duties.ports.iter().map(|port| (port.protocol, port.target)));
+    let moved = moved_target(service);
+    let follow = |target: Target| moved.filter(|(from, _)| *from == target).map_or(target, |(_, to)| to);
+    let http_targets = http_targets(duties, service).into_iter().map(|port| follow((Protocol::Tcp, port)));
+    let http_targets = BTreeSet::from_iter(http_targets.map(|(_, port)| port));
+    let listened = BTreeSet::from_iter(duties.ports.iter().map(|port| follow((port.protocol, port.target))));
+    // The service may have moved behind a proxy.
+    if !service.spec.is_site() {
+        duties.listens |=
+            !http_targets.is_empty() || listened.iter().any(|(protocol, _)| *protocol == Protocol::Tcp);
+        duties.http_ports = http_targets;
+        return;
+    }
     let routes = &service.spec.routes;
     for target in &http_targets {
         let names = Vec::from_iter(
@@ -65,6 +78,23 @@ fn follow_new_names(duties: &mut Serving, service: &Service) {
             duties.http_ports.insert(port.published);
         }
     }
+}
+
+/// If the update replaces exactly one container port of its routes and published ports, the former one and its successor.
+fn moved_target(service: &Service) -> Option<(Target, Target)> {
+    let before = targets(&service.previous.as_ref()?.spec);
+    let after = targets(&service.spec);
+    let dropped = Vec::from_iter(before.difference(&after));
+    let added = Vec::from_iter(after.difference(&before));
+    match (dropped.as_slice(), added.as_slice()) {
+        ([from], [to]) if from.0 == to.0 => Some((**from, **to)),
+        _ => None,
+    }
+}
+
+fn targets(spec: &StoredSpec) -> BTreeSet<Target> {
+    let routed = spec.route_ports().into_iter().map(|port| (Protocol::Tcp, port));
+    routed.chain(spec.ports.iter().map(|port| (port.protocol, port.target))).collect()
 }
 
 /// The container ports on which the predecessors have responded to HTTP.
@@ -118,6 +148,7 @@ fn in_common(mut one: Serving, other: Serving) -> Serving {
     one.ports.retain(|port| other.has_port(port));
     one.routes.retain(|route| other.routes.contains(route));
     one.listens &= other.listens;
-    one.http_ports.retain(|port| other.http_ports.contains(port));
+    // A node may know a port's protocol only from its traffic, which not every replica gets.
+    one.http_ports.extend(other.http_ports);
     one
 }

@@ -1,21 +1,17 @@
 //! Finds the services whose outage visitors would notice.
 
 use crate::State;
-use swarm_model::{Service, Serving, StoredSpec};
+use swarm_model::{Service, StoredSpec, Task};
 
 impl State {
-    /// True if visitors reach the service, either directly or through a site, as with an application behind nginx.
+    /// True if visitors may reach the service, either directly or through a site, as with an application behind nginx.
     pub fn has_visitors(&self, service: &Service) -> bool {
-        let any_task = |serves: fn(&Serving) -> bool| {
-            let mut live = self.tasks_of(&service.id).filter(|task| task.is_live());
-            live.any(|task| serves(&task.status.start.serves) || serves(&task.must_serve))
-        };
+        let listens = |task: &Task| !task.status.start.serves.is_empty() || !task.must_serve.is_empty();
         service.spec.is_site()
-            || (any_task(|serving| serving.listens) && self.is_needed_by_site(service))
-            || (any_task(|serving| !serving.http_ports.is_empty()) && self.shares_network_with_site(service))
+            || (self.tasks_of(&service.id).any(|task| task.is_live() && listens(task))
+                && self.may_be_called_by_site(service))
     }
 
-    /// Like [`Self::has_visitors`], but a queue worker with a port for metrics may pass too.
     pub(crate) fn may_be_called_by_site(&self, service: &Service) -> bool {
         self.is_needed_by_site(service) || self.shares_network_with_site(service)
     }
