@@ -42,6 +42,11 @@ mod slow {
     use super::*;
     use swarm_tests::eventually;
 
+    /// Logs one request, and responds with the status in its argument.
+    const RESPOND: &str = r#"read -r line; echo "$line" >/proc/1/fd/1
+while read -r line && [ ${#line} -gt 1 ]; do :; done
+printf 'HTTP/1.0 %s X\r\nContent-Length: 2\r\n\r\n%s\n' $1 $V"#;
+
     #[test]
     fn new_version_gets_no_connection_before_it_listens_and_then_gets_all() {
         scenario(Setup::hosts(2), |w| {
@@ -121,12 +126,9 @@ mod slow {
                     shop.ctl(&shop.deploy_words(&yaml, flags)?)?.ok()
                 };
                 deploy(1, "sh /shared/serve", "")?;
-                std::fs::write(
-                    shop.path("error"),
-                    "read -r request; printf 'HTTP/1.0 500 Oops\\r\\n\\r\\n'; sleep 1",
-                )?;
+                std::fs::write(shop.path("respond"), RESPOND)?;
                 shop.under_load(|| {
-                    deploy(2, "nc -ll -p 80 -e sh /shared/error", "--detach")?;
+                    deploy(2, "nc -ll -p 80 -e sh /shared/respond 500", "--detach")?;
                     eventually("the new task waits", || {
                         ensure_contains(&shop.ctl("service ps --no-trunc shop_web")?.ok()?, &["status 500"])
                     })?;
@@ -135,6 +137,32 @@ mod slow {
                 })
             });
         }
+    }
+
+    #[test]
+    fn unusual_port_gets_the_probe_once_it_has_responded_with_http() {
+        scenario(Setup::hosts(1), |w| {
+            let shop = Shop::form(w)?;
+            let deploy = |version: u32, status: u16, flags| {
+                let yaml = format!(
+                    "services:\n  web: {{image: {IMAGE}, init: true, command: nc -ll -p 7000 -e sh /shared/respond {status}, \
+                     environment: [V={version}], volumes: ['./shared:/shared:ro'], ports: ['8080:7000']}}\n"
+                );
+                shop.ctl(&shop.deploy_words(&yaml, flags)?)?.ok()
+            };
+            std::fs::write(shop.path("respond"), RESPOND)?;
+            deploy(1, 200, "")?;
+            shop.under_load(|| {
+                eventually("the probe arrives", || {
+                    ensure_contains(&shop.ctl("service logs shop_web")?.ok()?, &["HEAD /"])
+                })?;
+                deploy(2, 500, "--detach")?;
+                eventually("the new task waits", || {
+                    ensure_contains(&shop.ctl("service ps --no-trunc shop_web")?.ok()?, &["status 500"])
+                })?;
+                shop.wait_until_served("1")
+            })
+        });
     }
 
     #[test]

@@ -58,6 +58,7 @@ pub use notifications::arrival::InterfaceArrival;
 pub use notifications::cached::CachedReading;
 pub use notifications::receive::{EventSocket, Notification, Source, foreign_table_changed};
 pub use packets::echo::answers_ping;
+pub use packets::http_watch::HttpWatch;
 pub use packets::path_socket::{PathSocket, is_dropped_here};
 pub use packets::tcp::{TargetProbe, reset_connections};
 pub use return_path::ensure_return_path;

@@ -11,11 +11,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::api::ContainerDetails;
-use swarm_model::{AssignedTask, Protocol, TaskId};
+use swarm_kernel::{HttpWatch, KernelError};
+use swarm_model::{AssignedTask, Protocol, Serving, TaskId};
 use swarm_netns::NetNs;
 use swarm_services::{Probe, ProbeFailure, ProbeGate, is_gated};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -140,31 +142,58 @@ impl ProbedContainer {
         }
     }
 
-    /// A port that turns out to have another protocol gets only one request.
-    async fn find_http_ports(&self, host: &WorkerContext) {
+    async fn find_http_ports(&self, host: &Arc<WorkerContext>) {
         let began = Instant::now();
-        let mut ruled_out = Vec::new();
+        let mut known = Vec::new();
+        let mut trials = JoinSet::new();
         while self.may_guess
             && let Some(pause) = Probe::pause_when_ready(began.elapsed())
         {
             sleep(pause).await;
-            let mut may_find_more = with_gate(host, self.task, |gate| gate.may_open_port(&self.probes));
+            let may_find_more = with_gate(host, self.task, |gate| gate.may_open_port(&self.probes));
             for guess in self.http_guesses().await {
-                if ruled_out.contains(&guess.address)
-                    || with_gate(host, self.task, |gate| gate.has_served(&guess))
-                {
-                    continue;
-                }
-                match self.attempt_and_note(host, &guess, began).await {
-                    Ok(()) => host.task_board.note_container_event(&self.id),
-                    Err(failure) if failure.rules_out_http() => ruled_out.push(guess.address),
-                    Err(_) => may_find_more = true,
+                if known.len() < Serving::MAX_ITEMS && !known.contains(&guess) {
+                    known.push(guess.clone());
+                    trials.spawn(self.clone().try_guess(host.clone(), guess));
                 }
             }
             if !may_find_more {
                 break;
             }
         }
+        trials.join_all().await;
+    }
+
+    /// A port that turns out to have another protocol gets only one request.
+    async fn try_guess(self, host: Arc<WorkerContext>, guess: Probe) {
+        if with_gate(&host, self.task, |gate| gate.has_served(&guess)) || !self.may_send(&guess).await {
+            return;
+        }
+        let began = Instant::now();
+        while let Err(failure) = self.attempt_and_note(&host, &guess, began).await {
+            match Probe::pause_when_ready(began.elapsed()) {
+                Some(pause) if !failure.rules_out_http() => sleep(pause).await,
+                _ => return,
+            }
+        }
+        host.task_board.note_container_event(&self.id);
+    }
+
+    /// May wait for as long as the container runs.
+    async fn may_send(&self, guess: &Probe) -> bool {
+        if guess.is_likely_http() {
+            return true;
+        }
+        let seen = self.watch_for_http(guess.address.port()).await;
+        if let Err(e) = &seen {
+            tracing::debug!("cannot watch task {}: {e}", self.task.short());
+        }
+        seen.unwrap_or(false)
+    }
+
+    async fn watch_for_http(&self, port: u16) -> Result<bool, KernelError> {
+        let watch = HttpWatch::open(&NetNs::open(&self.netns)?, port).await?;
+        watch.sees_response().await
     }
 
     async fn http_guesses(&self) -> Vec<Probe> {

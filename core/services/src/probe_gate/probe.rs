@@ -59,7 +59,7 @@ pub(super) enum Subject {
     Port(PublishedPort),
     /// Any TCP port of a task that only other containers call. It may be another one than in the last version.
     AnyPort,
-    /// A port without a route on which the program responds to HTTP, or is likely to. See [`Serving::http_ports`] for the number.
+    /// A port without a route on which the program responds to HTTP, or may do so. See [`Serving::http_ports`] for the number.
     Http(u16),
 }
 
@@ -130,23 +130,25 @@ impl Probe {
         task.has_safe_defaults && checks_regressions(task)
     }
 
-    /// The probes of those open ports that are likely to respond to HTTP, and get no request from `all` the task's probes.
+    /// The probes of those open ports that get no request from `all` the task's probes. The likely ones come first.
     pub fn http_guesses(all: &[Self], listeners: &[SocketAddr]) -> Vec<Self> {
         let open = BTreeSet::from_iter(listeners.iter().map(SocketAddr::port));
         let guesses_of = |probe: &Self| match probe.subject {
             Subject::Port(port) => Vec::from_iter(probe.for_http(port.published)),
             _ => open.iter().filter_map(|port| probe.for_http(*port)).collect(),
         };
-        let is_likely =
-            |guess: &Self| guess.subject == Subject::Http(80) || is_usual_for_http(guess.address.port());
         let is_new = |guess: &Self| {
             all.iter().all(|probe| probe.request().is_none() || probe.address != guess.address)
         };
-        let guesses = all.iter().flat_map(guesses_of).filter(is_likely).filter(is_new);
+        let is_open = |guess: &Self| guess.check_listeners(listeners, all).is_ok();
+        let mut guesses = Vec::from_iter(all.iter().flat_map(guesses_of).filter(is_new).filter(is_open));
+        guesses.sort_by_key(|guess| !guess.is_likely_http());
         guesses
-            .filter(|guess| guess.check_listeners(listeners, all).is_ok())
-            .take(Serving::MAX_ITEMS)
-            .collect()
+    }
+
+    /// If not, a guess is sent only once the port has been seen to respond to another client with HTTP.
+    pub fn is_likely_http(&self) -> bool {
+        self.subject == Subject::Http(80) || is_usual_for_http(self.address.port())
     }
 
     /// `None` unless this probe stands for the TCP port that clients call by this number.

@@ -243,21 +243,23 @@ fn task_behind_a_site_may_listen_on_any_port_that_others_can_reach() {
 }
 
 #[test]
-fn only_open_ports_that_are_usual_for_http_get_a_request() {
+fn only_open_ports_that_are_usual_for_http_get_a_request_at_once() {
     let task = crate::testing::task("{}");
     let ip = Ipv4Addr::new(10, 0, 0, 2);
     let listeners =
         ["[::]:8000", "0.0.0.0:6379", "0.0.0.0:7000", "127.0.0.1:8080"].map(|at| at.parse().unwrap());
     let guesses = |all: &[Probe]| {
-        Vec::from_iter(Probe::http_guesses(all, &listeners).iter().map(|one| one.address.port()))
+        Vec::from_iter(
+            Probe::http_guesses(all, &listeners).iter().map(|one| (one.address.port(), one.is_likely_http())),
+        )
     };
     let published = |published, target| {
         Probe::of_port(&task, ip, PublishedPort { protocol: Protocol::Tcp, published, target })
     };
-    assert_eq!(guesses(&[Probe::of_any_port(&task, ip)]), [8000]);
+    assert_eq!(guesses(&[Probe::of_any_port(&task, ip)]), [(8000, true), (6379, false), (7000, false)]);
     assert_eq!(
         guesses(&[published(1, 8000), published(8001, 6379), published(80, 7000), published(2, 3000)]),
-        [8000, 7000]
+        [(8000, true), (7000, true), (6379, false)]
     );
     assert!(guesses(&[probes(&["a.test:8000"]).remove(0), published(1, 8000)]).is_empty());
 }

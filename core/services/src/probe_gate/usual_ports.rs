@@ -1,4 +1,4 @@
-//! Lists the container ports that get an HTTP request although no route names them.
+//! Lists the container ports that get an HTTP request although no route names them, and nobody has seen them respond to one.
 //!
 //! It lists where a request is expected, not where it would do harm, because that is unknown: Redis logs an attack, a log collector stores
 //! the request, and a debugger may exit when its first client leaves.

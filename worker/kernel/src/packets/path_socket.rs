@@ -121,6 +121,6 @@ fn incoming(ethertype: u16) -> [Instruction; 6] {
     deprecated,
     reason = "its successor needs unsafe code; the descriptor is owned here, so it stays open"
 )]
-fn register(socket: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
+pub(super) fn register(socket: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
     AsyncFd::with_interest(socket, Interest::READABLE)
 }

@@ -5,6 +5,7 @@ mod errors;
 mod esp;
 mod facts;
 mod guard;
+mod http_watch;
 mod local;
 mod lookup;
 mod net;
