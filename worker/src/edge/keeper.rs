@@ -77,6 +77,7 @@ impl ProxyKeeper {
             (host.cluster.assignments.watch(), host.edge.in_kernel.subscribe());
         let (mut doubts, mut silent) = (host.cluster.liveness.watch_doubts(), self.silent.clone());
         let mut departures = host.cluster.departure.watch();
+        let mut published = host.balancer.ipv6_ports.subscribe();
         let mut checks = interval(CHECK_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -89,6 +90,11 @@ impl ProxyKeeper {
                     Ok(()) = doubts.changed() => false,
                     Ok(()) = silent.changed() => false,
                     Ok(()) = departures.changed() => false,
+                    // A release may replace the published port 80 with a route.
+                    Ok(()) = published.changed(), if self.failed_start.is_some() => {
+                        self.failed_start = None;
+                        false
+                    }
                     () = exit_of(self.proxy.as_mut()) => true,
                     _ = checks.tick(), if needs_checks => true,
                 };

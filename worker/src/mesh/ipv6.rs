@@ -3,6 +3,7 @@
 //! The nftables rules cannot do this: they translate within one address family, and most sandboxes have only IPv4 or listen only there.
 
 use super::Balancer;
+use crate::concurrency::changes::send_if_changed;
 use crate::served::{Served, SocketRole};
 use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::socket::{
@@ -14,9 +15,11 @@ use std::net::{Ipv6Addr, SocketAddrV6};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
+use swarm_model::Backoff;
 
-/// The pause before the next attempt to open a port that another program uses.
-const RETRY: Duration = Duration::from_secs(10);
+/// The pauses between attempts to open a port that is in use. The first is short, because the proxy may be just closing it.
+const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(10);
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// How many files this process may open.
 pub(crate) fn descriptor_limit() -> usize {
@@ -30,6 +33,7 @@ pub(crate) async fn keep_ipv6_ports(balancer: Arc<Balancer>, served: Arc<Served>
     let max_ports = descriptor_limit() / 8;
     let mut targets = balancer.target.subscribe();
     let mut was_over_limit = false;
+    let mut backoff = Backoff::new(FIRST_RETRY_PAUSE, MAX_RETRY_PAUSE);
     loop {
         let mesh = targets.borrow_and_update().known_mesh();
         let published = mesh.map_or_else(|| open_ports(&served), |mesh| mesh.ports_of_every_node().collect());
@@ -45,7 +49,7 @@ pub(crate) async fn keep_ipv6_ports(balancer: Arc<Balancer>, served: Arc<Served>
             served.delivered().await;
         }
         // Set before the ports are opened, so that the search for programs on published ports (`shadowed.rs`) ignores them.
-        balancer.ipv6_ports.send_replace(wanted.clone());
+        send_if_changed(&balancer.ipv6_ports, &wanted);
         for port in wanted.difference(&open_ports(&served)) {
             // If another program listens on the port, that program keeps getting the connections.
             if let Ok(listener) = open(*port) {
@@ -54,10 +58,10 @@ pub(crate) async fn keep_ipv6_ports(balancer: Arc<Balancer>, served: Arc<Served>
         }
         let opened = open_ports(&served);
         let is_complete = opened == wanted;
-        balancer.ipv6_ports.send_replace(opened);
+        send_if_changed(&balancer.ipv6_ports, &opened);
         tokio::select! {
-            _ = targets.changed() => {}
-            () = tokio::time::sleep(RETRY), if !is_complete => {}
+            _ = targets.changed() => backoff.reset(),
+            () = tokio::time::sleep(backoff.next_wait()), if !is_complete => {}
         }
     }
 }

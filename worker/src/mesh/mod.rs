@@ -39,7 +39,7 @@ pub(crate) struct Balancer {
     /// The tables in the host's namespace, except that of published ports.
     pub(crate) failures: RuleFailures,
     /// TCP ports on which the standby accepts IPv6 connections.
-    ipv6_ports: watch::Sender<BTreeSet<u16>>,
+    pub(crate) ipv6_ports: watch::Sender<BTreeSet<u16>>,
     /// Cancelled when this node leaves: then no new router is created.
     pub(crate) leaving: CancellationToken,
 }
