@@ -164,16 +164,18 @@ fn serving_message(serving: &model::Serving) -> Option<v1::Serving> {
         routes: serving.routes.iter().cloned().collect(),
         listens: serving.listens,
         http_ports: serving.http_ports.iter().copied().map(u32::from).collect(),
+        http_targets: serving.http_targets.iter().copied().map(u32::from).collect(),
     })
 }
 
 impl From<v1::Serving> for model::Serving {
-    fn from(v1::Serving { ports, routes, listens, http_ports }: v1::Serving) -> Self {
+    fn from(v1::Serving { ports, routes, listens, http_ports, http_targets }: v1::Serving) -> Self {
         Self {
             ports: ports.into_iter().filter_map(|port| port.try_into().ok()).collect(),
             routes: routes.into_iter().collect(),
             listens,
             http_ports: http_ports.into_iter().filter_map(|port| port.try_into().ok()).collect(),
+            http_targets: http_targets.into_iter().filter_map(|port| port.try_into().ok()).collect(),
         }
     }
 }

@@ -35,9 +35,12 @@ pub struct Serving {
     /// The program listens on some TCP port that other containers can reach. Only for a task without routes and published ports.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub listens: bool,
-    /// The ports without a route that respond to HTTP with a status below 500. A port of the routing mesh has its published number.
+    /// The published numbers of those `ports` that respond to HTTP with a status below 500.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub http_ports: BTreeSet<u16>,
+    /// The container ports that do so. Only for a task that `listens`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub http_targets: BTreeSet<u16>,
 }
 
 /// Says whether a node has the memory to run a task beside its predecessor.
@@ -77,6 +80,7 @@ impl Serving {
             routes: self.routes.iter().take(Serving::MAX_ITEMS).map(|route| one_line(route)).collect(),
             listens: self.listens,
             http_ports: self.http_ports.iter().take(Serving::MAX_ITEMS).copied().collect(),
+            http_targets: self.http_targets.iter().take(Serving::MAX_ITEMS).copied().collect(),
         }
     }
 

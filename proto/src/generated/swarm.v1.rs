@@ -4441,9 +4441,12 @@ pub struct Serving {
     /// on some TCP port; only for a task without routes and published ports
     #[prost(bool, tag = "3")]
     pub listens: bool,
-    /// as clients call them: those that respond to HTTP with a status below 500
+    /// the published numbers of those `ports` that respond to HTTP with a status below 500
     #[prost(uint32, repeated, tag = "4")]
     pub http_ports: ::prost::alloc::vec::Vec<u32>,
+    /// the container ports that do so; only for a task that `listens`
+    #[prost(uint32, repeated, tag = "5")]
+    pub http_targets: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Headroom {

@@ -127,7 +127,8 @@ impl ProbeGate {
             Subject::Route { name, .. } => self.serves.routes.contains(name),
             Subject::Port(port) => self.serves.has_port(port),
             Subject::AnyPort => self.serves.listens,
-            Subject::Http(port) => self.serves.http_ports.contains(port),
+            Subject::Http { published: Some(port) } => self.serves.http_ports.contains(port),
+            Subject::Http { published: None } => self.serves.http_targets.contains(&probe.address.port()),
         }
     }
 
@@ -136,8 +137,8 @@ impl ProbeGate {
         all.iter().any(|probe| match probe.subject {
             Subject::Port(_) => !self.has_served(probe),
             // A port for metrics may open long before the main one.
-            Subject::AnyPort => self.serves.http_ports.is_empty(),
-            Subject::Route { .. } | Subject::Http(_) => false,
+            Subject::AnyPort => self.serves.http_targets.is_empty(),
+            Subject::Route { .. } | Subject::Http { .. } => false,
         })
     }
 
@@ -146,7 +147,8 @@ impl ProbeGate {
             Subject::Route { name, .. } => self.serves.routes.extend([name.clone()]),
             Subject::Port(port) => self.serves.ports.extend([*port]),
             Subject::AnyPort => self.serves.listens = true,
-            Subject::Http(port) => self.serves.http_ports.extend([*port]),
+            Subject::Http { published: Some(port) } => self.serves.http_ports.extend([*port]),
+            Subject::Http { published: None } => self.serves.http_targets.extend([probe.address.port()]),
         }
     }
 
@@ -155,7 +157,7 @@ impl ProbeGate {
         match (&probe.subject, failure) {
             (Subject::Port(_) | Subject::AnyPort, _) => !probe.is_strict,
             // The version has worked, so a later container is not to blame.
-            (Subject::Http(_), _) | (Subject::Route { .. }, ProbeFailure::ServerError(_)) => {
+            (Subject::Http { .. }, _) | (Subject::Route { .. }, ProbeFailure::ServerError(_)) => {
                 !probe.is_strict || self.passed.is_some()
             }
             (Subject::Route { .. }, _) => false,
@@ -227,10 +229,13 @@ impl ProbeGate {
                 format!("waiting for published port {}: {problem}", port.published),
                 format!("published port {} worked before, but {problem}", port.published),
             ),
-            Subject::Http(port) => (
-                format!("waiting for HTTP on port {port}: {problem}"),
-                format!("HTTP on port {port} is broken: {problem}"),
-            ),
+            Subject::Http { published } => {
+                let port = published.unwrap_or(evidence.probe.address.port());
+                (
+                    format!("waiting for HTTP on port {port}: {problem}"),
+                    format!("HTTP on port {port} is broken: {problem}"),
+                )
+            }
             Subject::AnyPort => (
                 format!("waiting for a port to open: {problem}"),
                 format!("the previous version had an open port, but {problem}"),
@@ -298,7 +303,7 @@ impl Evidence {
             (ProbeFailure::OtherAddress(_), _) => "listen on 0.0.0.0".into(),
             (ProbeFailure::CannotProbe, _) => "add a health check, which then replaces the probe".into(),
             (ProbeFailure::ServerError(_), _)
-            | (_, Subject::Port(_) | Subject::AnyPort | Subject::Http(_)) => {
+            | (_, Subject::Port(_) | Subject::AnyPort | Subject::Http { .. }) => {
                 format!(
                     "fix the program, {OR_WAIT}; if this is intended, set the service label {REGRESSION_CHECK_LABEL}=false"
                 )

@@ -59,8 +59,8 @@ pub(super) enum Subject {
     Port(PublishedPort),
     /// Any TCP port of a task that only other containers call. It may be another one than in the last version.
     AnyPort,
-    /// A port without a route on which the program responds to HTTP, or may do so. See [`Serving::http_ports`] for the number.
-    Http(u16),
+    /// A port without a route on which the program responds to HTTP, or may do so.
+    Http { published: Option<u16> },
 }
 
 /// Why a probe has not passed in full.
@@ -118,11 +118,13 @@ impl Probe {
 
     /// The probes of those ports that this one stands for, and on which the task's predecessors have responded to HTTP.
     pub(super) fn http_duties(&self, task: &AssignedTask) -> Vec<Self> {
-        let known = task.must_serve.http_ports.iter().copied().filter(|_| self.is_strict);
-        known
-            .filter_map(|number| self.for_http(number))
-            .map(|probe| Self { is_strict: true, ..probe })
-            .collect()
+        let is_http = match self.subject {
+            Subject::Port(port) => task.must_serve.http_ports.contains(&port.published),
+            _ => true,
+        };
+        let probes =
+            self.for_http(&task.must_serve.http_targets).into_iter().filter(|_| self.is_strict && is_http);
+        probes.map(|probe| Self { is_strict: true, ..probe }).collect()
     }
 
     /// True if the node may find out whether the task's ports respond to HTTP.
@@ -133,10 +135,7 @@ impl Probe {
     /// The probes of those open ports that get no request from `all` the task's probes. The likely ones come first.
     pub fn http_guesses(all: &[Self], listeners: &[SocketAddr]) -> Vec<Self> {
         let open = BTreeSet::from_iter(listeners.iter().map(SocketAddr::port));
-        let guesses_of = |probe: &Self| match probe.subject {
-            Subject::Port(port) => Vec::from_iter(probe.for_http(port.published)),
-            _ => open.iter().filter_map(|port| probe.for_http(*port)).collect(),
-        };
+        let guesses_of = |probe: &Self| probe.for_http(&open);
         let is_new = |guess: &Self| {
             all.iter().all(|probe| probe.request().is_none() || probe.address != guess.address)
         };
@@ -148,18 +147,23 @@ impl Probe {
 
     /// If not, a guess is sent only once the port has been seen to respond to another client with HTTP.
     pub fn is_likely_http(&self) -> bool {
-        self.subject == Subject::Http(80) || is_usual_for_http(self.address.port())
+        self.subject == (Subject::Http { published: Some(80) }) || is_usual_for_http(self.address.port())
     }
 
-    /// `None` unless this probe stands for the TCP port that clients call by this number.
-    fn for_http(&self, number: u16) -> Option<Self> {
-        let target = match self.subject {
-            Subject::Port(port) if port.published == number && port.protocol == Protocol::Tcp => port.target,
-            Subject::AnyPort => number,
-            _ => return None,
-        };
+    /// A request for each TCP port that this probe stands for. If that is any port, they are `targets`.
+    fn for_http(&self, targets: &BTreeSet<u16>) -> Vec<Self> {
+        match self.subject {
+            Subject::Port(port) if port.protocol == Protocol::Tcp => {
+                Vec::from([self.request_to(port.target, Some(port.published))])
+            }
+            Subject::AnyPort => targets.iter().map(|target| self.request_to(*target, None)).collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    fn request_to(&self, target: u16, published: Option<u16>) -> Self {
         let address = SocketAddrV4::new(*self.address.ip(), target);
-        Some(Self { address, subject: Subject::Http(number), is_strict: false })
+        Self { address, subject: Subject::Http { published }, is_strict: false }
     }
 
     /// One probe for each target port and protocol, with a route that the task has to serve if there is one.
@@ -194,7 +198,7 @@ impl Probe {
         self.is_strict
             && matches!(
                 self.subject,
-                Subject::Route { backend: BackendProtocol::Http1, .. } | Subject::Http(_)
+                Subject::Route { backend: BackendProtocol::Http1, .. } | Subject::Http { .. }
             )
     }
 
@@ -202,14 +206,14 @@ impl Probe {
     pub fn request(&self) -> Option<&[u8]> {
         match &self.subject {
             Subject::Route { request, .. } => Some(request),
-            Subject::Http(_) => Some(ROOT_REQUEST),
+            Subject::Http { .. } => Some(ROOT_REQUEST),
             Subject::Port(_) | Subject::AnyPort => None,
         }
     }
 
     pub fn protocol(&self) -> Protocol {
         match &self.subject {
-            Subject::Route { .. } | Subject::AnyPort | Subject::Http(_) => Protocol::Tcp,
+            Subject::Route { .. } | Subject::AnyPort | Subject::Http { .. } => Protocol::Tcp,
             Subject::Port(port) => port.protocol,
         }
     }

@@ -280,3 +280,12 @@ fn port_that_responded_to_http_has_to_do_so_at_its_new_target() {
     task.service_labels = Arc::new([(REGRESSION_CHECK_LABEL.into(), "false".into())].into());
     assert_eq!(duties(&task), []);
 }
+
+#[test]
+fn published_number_that_a_task_will_take_over_is_no_container_port() {
+    let mut task = crate::testing::task("{}");
+    task.must_serve =
+        Serving { listens: true, http_ports: [8080].into(), http_targets: [80].into(), ..Serving::default() };
+    let duties = Probe::of_any_port(&task, Ipv4Addr::LOCALHOST).http_duties(&task);
+    assert_eq!(Vec::from_iter(duties.iter().map(|probe| probe.address.port())), [80]);
+}

@@ -33,6 +33,7 @@ pub fn of_new_task(state: &State, service: &Service, slot: SlotId) -> Serving {
         duties.ports.retain(|port| Some(port.host_port()) == first);
         duties.routes.clear();
         duties.http_ports.clear();
+        duties.http_targets.clear();
         duties.listens = duties.listens && state.has_visitors(service);
     }
     for held in served_by_holders(state, service).into_iter().filter(|held| !held.ports.is_empty()) {
@@ -55,7 +56,7 @@ fn follow_new_names(duties: &mut Serving, service: &Service) {
     if !service.spec.is_site() {
         duties.listens |=
             !http_targets.is_empty() || listened.iter().any(|(protocol, _)| *protocol == Protocol::Tcp);
-        duties.http_ports = http_targets;
+        duties.http_targets = http_targets;
         return;
     }
     let routes = &service.spec.routes;
@@ -105,8 +106,7 @@ fn http_targets(served: &Serving, service: &Service) -> BTreeSet<u16> {
         .ports
         .iter()
         .filter(|port| port.protocol == Protocol::Tcp && served.http_ports.contains(&port.published));
-    let unpublished = served.http_ports.iter().copied().filter(|_| served.listens);
-    routed.chain(published.map(|port| port.target)).chain(unpublished).collect()
+    routed.chain(published.map(|port| port.target)).chain(served.http_targets.iter().copied()).collect()
 }
 
 /// The open release may transfer ports from other services, the holders, to this one. Returns what their tasks serve. A node ignores the
@@ -140,6 +140,7 @@ fn passed_on(task: &Task) -> Serving {
         serving.routes.extend(task.must_serve.routes.iter().cloned());
         serving.listens |= task.must_serve.listens;
         serving.http_ports.extend(&task.must_serve.http_ports);
+        serving.http_targets.extend(&task.must_serve.http_targets);
     }
     serving
 }
@@ -150,5 +151,6 @@ fn in_common(mut one: Serving, other: Serving) -> Serving {
     one.listens &= other.listens;
     // A node may know a port's protocol only from its traffic, which not every replica gets.
     one.http_ports.extend(other.http_ports);
+    one.http_targets.extend(other.http_targets);
     one
 }
