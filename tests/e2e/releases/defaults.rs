@@ -47,6 +47,12 @@ mod slow {
 while read -r line && [ ${#line} -gt 1 ]; do :; done
 printf 'HTTP/1.0 %s X\r\nContent-Length: 2\r\n\r\n%s\n' $1 $V"#;
 
+    fn proxy_to(port: u16) -> String {
+        format!(
+            "  proxy: {{image: {IMAGE}, init: true, command: nc -ll -p 81 -e nc web {port}, ports: ['8080:81']}}\n"
+        )
+    }
+
     #[test]
     fn new_version_gets_no_connection_before_it_listens_and_then_gets_all() {
         scenario(Setup::hosts(2), |w| {
@@ -112,9 +118,7 @@ printf 'HTTP/1.0 %s X\r\nContent-Length: 2\r\n\r\n%s\n' $1 $V"#;
 
     #[test]
     fn version_with_server_errors_gets_no_request_without_a_route() {
-        let proxy = format!(
-            "  proxy: {{image: {IMAGE}, init: true, command: nc -ll -p 81 -e nc web 80, ports: ['8080:81']}}\n"
-        );
+        let proxy = proxy_to(80);
         for (ports, other) in [("ports: ['8080:80']", ""), ("", proxy.as_str())] {
             scenario(Setup::hosts(1), |w| {
                 let shop = Shop::form(w)?;
@@ -141,28 +145,31 @@ printf 'HTTP/1.0 %s X\r\nContent-Length: 2\r\n\r\n%s\n' $1 $V"#;
 
     #[test]
     fn unusual_port_gets_the_probe_once_it_has_responded_with_http() {
-        scenario(Setup::hosts(1), |w| {
-            let shop = Shop::form(w)?;
-            let deploy = |version: u32, status: u16, flags| {
-                let yaml = format!(
-                    "services:\n  web: {{image: {IMAGE}, init: true, command: nc -ll -p 7000 -e sh /shared/respond {status}, \
-                     environment: [V={version}], volumes: ['./shared:/shared:ro'], ports: ['8080:7000']}}\n"
-                );
-                shop.ctl(&shop.deploy_words(&yaml, flags)?)?.ok()
-            };
-            std::fs::write(shop.path("respond"), RESPOND)?;
-            deploy(1, 200, "")?;
-            shop.under_load(|| {
-                eventually("the probe arrives", || {
-                    ensure_contains(&shop.ctl("service logs shop_web")?.ok()?, &["HEAD /"])
-                })?;
-                deploy(2, 500, "--detach")?;
-                eventually("the new task waits", || {
-                    ensure_contains(&shop.ctl("service ps --no-trunc shop_web")?.ok()?, &["status 500"])
-                })?;
-                shop.wait_until_served("1")
-            })
-        });
+        let proxy = proxy_to(7000);
+        for (ports, other) in [("ports: ['8080:7000']", ""), ("", proxy.as_str())] {
+            scenario(Setup::hosts(1), |w| {
+                let shop = Shop::form(w)?;
+                let deploy = |version: u32, status: u16, flags| {
+                    let yaml = format!(
+                        "services:\n{other}  web: {{image: {IMAGE}, init: true, command: nc -ll -p 7000 -e sh /shared/respond {status}, \
+                         environment: [V={version}], volumes: ['./shared:/shared:ro'], {ports}}}\n"
+                    );
+                    shop.ctl(&shop.deploy_words(&yaml, flags)?)?.ok()
+                };
+                std::fs::write(shop.path("respond"), RESPOND)?;
+                deploy(1, 200, "")?;
+                shop.under_load(|| {
+                    eventually("the probe arrives", || {
+                        ensure_contains(&shop.ctl("service logs shop_web")?.ok()?, &["HEAD /"])
+                    })?;
+                    deploy(2, 500, "--detach")?;
+                    eventually("the new task waits", || {
+                        ensure_contains(&shop.ctl("service ps --no-trunc shop_web")?.ok()?, &["status 500"])
+                    })?;
+                    shop.wait_until_served("1")
+                })
+            });
+        }
     }
 
     #[test]
