@@ -29,6 +29,7 @@ impl World {
     /// A prune, or a reset of the engine's directory. Either way the volume's containers are gone.
     pub fn lose_volume(&mut self, number: usize) {
         let (name, is_recreated) = (self.pick(&VOLUMES), self.percent(50));
+        self.note_containers(number);
         let host = &mut self.hosts[number];
         host.containers.retain(|_, container| container.data != Data::Local(name));
         host.disk.lose(name, is_recreated);

@@ -28,7 +28,7 @@ pub struct ReleaseLedger {
     stable: BTreeSet<(String, String)>,
     /// The names and images that have exited with 0. A step has the name of its service.
     finished: BTreeSet<(String, String)>,
-    /// The names and tags that were scaled to 0, and so had nothing to prove.
+    /// The names and tags that were scaled to 0 or were global without a usable node, and so had nothing to prove.
     idle: BTreeSet<(String, u64)>,
     inspected_ms: [u64; HOSTS],
 }
@@ -63,7 +63,8 @@ impl World {
         self.releases.ledger.inspected_ms[host] = self.now_ms;
     }
 
-    fn note_containers(&mut self, host: usize) {
+    /// Call this before a fault removes a container, which may have run for long enough since the last inspection.
+    pub fn note_containers(&mut self, host: usize) {
         let ledger = &mut self.releases.ledger;
         for container in self.hosts[host].containers.values() {
             let Some(name) = ledger.names.get(&container.step_of.unwrap_or(container.service)) else {
@@ -199,6 +200,12 @@ impl World {
             self.note(format!("release {number} takes {kind:?} {name}"));
             self.seen.insert(format!("took {kind:?}"));
             return if kind == StepKind::Prune { self.check_success("R5") } else { Ok(()) };
+        }
+        let is_usable =
+            |node: &Node| node.availability == Availability::Active && node.status.state == NodeState::Ready;
+        if !self.state.nodes().any(is_usable) {
+            let global = open.changed.iter().filter(|app| app.kind == Kind::Agent);
+            ledger.idle.extend(global.map(|app| (app.name.clone(), app.tag)));
         }
         self.note(format!("release {number}: {change:?}"));
         self.seen.extend(matches!(change, RunStep::RollBack { .. }).then(|| "group rolled back".into()));
