@@ -10,6 +10,9 @@ use swarm_model::{JobRun, Revision, Task, TaskId};
 
 /// A run may have succeeded while there was no leader. Its nodes get this long to report that to a new one.
 const REPORT_GRACE_MS: u64 = 30_000;
+/// A new leader watches the tasks of an unproven version for this long itself. Its clock may be ahead, and a task may have failed while
+/// there was no leader.
+const OWN_WATCH_MS: u64 = 5_000;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Now {
@@ -38,6 +41,8 @@ struct Seen {
     at_ms: u64,
     /// How long the task had been in that state by then.
     head_start_ms: u64,
+    /// The part of a watch that the head start cannot replace.
+    own_watch_ms: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -69,6 +74,16 @@ pub(crate) struct Progress {
 }
 
 impl Timers {
+    /// For an explanation, which decides nothing and so has no watch to keep.
+    pub(crate) fn from_records(view: &ServiceView<'_>) -> Self {
+        let mut timers = Self::default();
+        timers.observe(view, Now { wall_ms: view.now_ms, steady_ms: 0 });
+        for seen in timers.tasks.values_mut() {
+            seen.own_watch_ms = 0;
+        }
+        timers
+    }
+
     pub(crate) fn observe(&mut self, view: &ServiceView<'_>, now: Now) {
         // Run times matter while a version has to prove that it is stable, in a slot where one task takes over from another, and for
         // a task that has just started.
@@ -80,15 +95,17 @@ impl Timers {
         };
         let slots =
             view.wanted.iter().filter(|slot| is_judged || slot.tasks.len() > 1 || slot.live().any(is_young));
+        let is_unproven = |task: &Task| is_judged && task.version == view.service.version && !task.was_good;
         let see = |task: &Task| {
             let state = RunState::of(task);
             let seen = match self.tasks.get(&task.id) {
                 Some(seen) if seen.state == state => *seen,
-                Some(_) => Seen { state, at_ms: now.steady_ms, head_start_ms: 0 },
+                Some(_) => Seen { state, at_ms: now.steady_ms, head_start_ms: 0, own_watch_ms: 0 },
                 None => Seen {
                     state,
                     at_ms: now.steady_ms,
                     head_start_ms: now.wall_ms.saturating_sub(task.status.since_ms),
+                    own_watch_ms: if is_unproven(task) { OWN_WATCH_MS } else { 0 },
                 },
             };
             (task.id, seen)
@@ -109,8 +126,9 @@ impl Timers {
         }
         // `observe` skips only tasks that nothing has to wait for.
         let Some(seen) = self.tasks.get(&task.id) else { return Some(0) };
-        let ran_ms = self.steady_ms.saturating_sub(seen.at_ms).saturating_add(seen.head_start_ms);
-        Some(duration_ms.saturating_sub(ran_ms))
+        let left_when_seen_ms =
+            duration_ms.saturating_sub(seen.head_start_ms).max(duration_ms.min(seen.own_watch_ms));
+        Some(left_when_seen_ms.saturating_sub(self.steady_ms.saturating_sub(seen.at_ms)))
     }
 
     pub(crate) fn until_timeout(&mut self, run: &JobRun, timeout_ms: u64, now: Now) -> u64 {

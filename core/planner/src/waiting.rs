@@ -7,7 +7,7 @@ use crate::pass::Pass;
 use crate::runs::next_run_ms;
 use crate::slots::ServiceView;
 use crate::steps::Steps;
-use crate::timers::{Now, Timers};
+use crate::timers::Timers;
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{Service, SlotId};
@@ -19,11 +19,9 @@ pub fn waiting(state: &State, service: &Service, now_ms: u64) -> Vec<Waiting> {
     single_pass(&ServiceView::new(state, &service, now_ms), &mut || [0; 16]).waiting
 }
 
-/// The steps that a new leader would take.
+/// The steps that follow from the recorded times.
 pub fn single_pass<'a>(view: &ServiceView<'a>, random: &mut dyn FnMut() -> [u8; 16]) -> Steps<'a> {
-    let mut timers = Timers::default();
-    timers.observe(view, Now { wall_ms: view.now_ms, steady_ms: 0 });
-    Pass::run(view, &timers, random)
+    Pass::run(view, &Timers::from_records(view), random)
 }
 
 /// Why no node could run the first task of a scheduled job now. `None` if no run is due, during a run, which [`waiting`] explains, and while a suitable

@@ -90,6 +90,23 @@ fn one_failure_brings_the_very_same_tasks_back() {
 }
 
 #[test]
+fn new_leader_watches_the_new_tasks_itself() {
+    for (has_failed, images) in [(false, "v2 v2 v2"), (true, "v1 v1 v1")] {
+        let mut cluster = Cluster::serving(site("v1", &[]));
+        cluster.deploy_as(site("v2", &[]), SAFE);
+        cluster.now_ms += MINUTE_MS;
+        cluster.timers.clear();
+        cluster.run_for(3_000);
+        assert_eq!(cluster.fallbacks(), 3);
+        if has_failed {
+            cluster.fail(cluster.ids_with("v2")[0]);
+        }
+        cluster.run_for(2_100);
+        assert_eq!(cluster.images(), images);
+    }
+}
+
+#[test]
 fn one_slow_task_keeps_all_old_ones() {
     let mut cluster = Cluster::serving(site("v1", &[]));
     cluster.update_with_memory(&[], 9);
