@@ -226,6 +226,7 @@ impl World {
         if !self.hosts[number].is_connected && choice < 75 {
             return self.bring_back(number);
         }
+        self.note_containers(number);
         let host = &mut self.hosts[number];
         let (event, command) = match choice {
             _ if !host.is_member => return Ok(()),
