@@ -114,6 +114,7 @@ impl From<&model::TaskStatus> for v1::TaskStatus {
                 .headroom
                 .map(|model::Headroom { free_bytes, task_bytes }| v1::Headroom { free_bytes, task_bytes }),
             time_left_s: status.start.time_left_s,
+            has_health_check: status.start.has_health_check,
             volume_notices: status.data.notices.iter().map(Into::into).collect(),
             missing_data: status.data.missing.clone().map(|missing| match missing {
                 model::MissingData::Volume(name) => MissingData::MissingVolume(name),
@@ -153,6 +154,7 @@ impl From<v1::TaskStatus> for model::TaskStatus {
                     task_bytes,
                 }),
                 time_left_s: status.time_left_s,
+                has_health_check: status.has_health_check,
             },
         }
     }
@@ -165,17 +167,31 @@ fn serving_message(serving: &model::Serving) -> Option<v1::Serving> {
         listens: serving.listens,
         http_ports: serving.http_ports.iter().copied().map(u32::from).collect(),
         http_targets: serving.http_targets.iter().copied().map(u32::from).collect(),
+        https_sites: serving.https_sites.iter().map(https_site_message).collect(),
     })
 }
 
+fn https_site_message(site: &model::HttpsSite) -> v1::HttpsSite {
+    let host = site.host.as_ref().map(ToString::to_string).unwrap_or_default();
+    v1::HttpsSite { host, port: site.port.into() }
+}
+
+fn read_https_site(v1::HttpsSite { host, port }: v1::HttpsSite) -> Option<model::HttpsSite> {
+    let host = if host.is_empty() { None } else { Some(host.parse().ok()?) };
+    Some(model::HttpsSite { host, port: port.try_into().ok()? })
+}
+
 impl From<v1::Serving> for model::Serving {
-    fn from(v1::Serving { ports, routes, listens, http_ports, http_targets }: v1::Serving) -> Self {
+    fn from(
+        v1::Serving { ports, routes, listens, http_ports, http_targets, https_sites }: v1::Serving,
+    ) -> Self {
         Self {
             ports: ports.into_iter().filter_map(|port| port.try_into().ok()).collect(),
             routes: routes.into_iter().collect(),
             listens,
             http_ports: http_ports.into_iter().filter_map(|port| port.try_into().ok()).collect(),
             http_targets: http_targets.into_iter().filter_map(|port| port.try_into().ok()).collect(),
+            https_sites: https_sites.into_iter().filter_map(read_https_site).collect(),
         }
     }
 }

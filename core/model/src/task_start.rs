@@ -2,7 +2,7 @@
 
 use crate::reported_text::one_line;
 use crate::zero::is_zero;
-use crate::{PublishedPort, SAFE_DEFAULTS_LEVEL};
+use crate::{PublishedPort, SAFE_DEFAULTS_LEVEL, SiteName};
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,9 @@ pub struct StartStatus {
     /// How long after this report the node gives up on a starting container; 0 if it has no limit.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub time_left_s: u32,
+    /// The last running container had a health check, perhaps from its image.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub has_health_check: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +44,18 @@ pub struct Serving {
     /// The container ports that do so. Only for a task that `listens`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub http_targets: BTreeSet<u16>,
+    /// These respond to HTTP over TLS with a status below 500.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub https_sites: BTreeSet<HttpsSite>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct HttpsSite {
+    /// `None` for what the server shows to a client that names no host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<SiteName>,
+    /// A port of the container.
+    pub port: u16,
 }
 
 /// Says whether a node has the memory to run a task beside its predecessor.
@@ -81,7 +96,22 @@ impl Serving {
             listens: self.listens,
             http_ports: self.http_ports.iter().take(Serving::MAX_ITEMS).copied().collect(),
             http_targets: self.http_targets.iter().take(Serving::MAX_ITEMS).copied().collect(),
+            https_sites: self.https_sites.iter().take(Serving::MAX_ITEMS).cloned().collect(),
         }
+    }
+
+    pub fn add(&mut self, other: &Self) {
+        self.ports.extend(&other.ports);
+        self.routes.extend(other.routes.iter().cloned());
+        self.listens |= other.listens;
+        self.add_web_ports(other);
+    }
+
+    /// Adds what `other` knows about HTTP and HTTPS on ports without a route.
+    pub fn add_web_ports(&mut self, other: &Self) {
+        self.http_ports.extend(&other.http_ports);
+        self.http_targets.extend(&other.http_targets);
+        self.https_sites.extend(other.https_sites.iter().cloned());
     }
 
     /// The target does not count, because a new version may listen elsewhere.

@@ -243,6 +243,7 @@ impl TaskHistory {
             state,
             start: StartStatus {
                 serves: self.probe_gate.serves().clone(),
+                has_health_check: self.probe_gate.has_health_check(),
                 headroom: self.headroom.or(task.status.start.headroom),
                 time_left_s: if is_starting && self.start.announced.0 == message {
                     self.start.announced.1

@@ -16,7 +16,6 @@ mod exchange;
 mod https;
 mod order;
 mod site_check;
-mod unverified_tls;
 
 pub use account::{Ca, CaSession};
 pub use certificate::{CertificateInfo, PemError, read_certificate};

@@ -4,7 +4,6 @@
 //! must not choose what a manager requests.
 
 use crate::exchange::{AnyError, exchange};
-use crate::unverified_tls;
 use bytes::Bytes;
 use futures::future::join_all;
 use http::header::{HOST, LOCATION};
@@ -127,7 +126,8 @@ impl Probe<'_> {
         match scheme {
             Scheme::Http => exchange(stream, request, MAX_BODY_BYTES).await,
             Scheme::Https => {
-                let stream = unverified_tls::connect(stream, self.host).await?;
+                // A CA accepts any certificate when a challenge is redirected.
+                let stream = swarm_unverified_tls::connect(stream, Some(self.host)).await?;
                 exchange(stream, request, MAX_BODY_BYTES).await
             }
         }

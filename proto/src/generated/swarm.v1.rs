@@ -4405,7 +4405,7 @@ pub struct TaskStatus {
     /// that container has exited, and nothing was written to `anonymous_volumes`
     #[prost(bool, tag = "17")]
     pub has_only_image_files: bool,
-    /// this field and the next two since feature level 13
+    /// this field and the next three since feature level 13
     #[prost(message, optional, tag = "18")]
     pub serves: ::core::option::Option<Serving>,
     /// of the node, when a held task got its image
@@ -4414,6 +4414,9 @@ pub struct TaskStatus {
     /// how long after this report the node gives up on a starting container; 0: no limit
     #[prost(uint32, tag = "20")]
     pub time_left_s: u32,
+    /// the last running container had one, perhaps from its image
+    #[prost(bool, tag = "21")]
+    pub has_health_check: bool,
     /// the task waits for it; since feature level 11
     #[prost(oneof = "task_status::MissingData", tags = "13, 14")]
     pub missing_data: ::core::option::Option<task_status::MissingData>,
@@ -4447,6 +4450,18 @@ pub struct Serving {
     /// the container ports that do so; only for a task that `listens`
     #[prost(uint32, repeated, tag = "5")]
     pub http_targets: ::prost::alloc::vec::Vec<u32>,
+    /// these respond to HTTP over TLS with a status below 500
+    #[prost(message, repeated, tag = "6")]
+    pub https_sites: ::prost::alloc::vec::Vec<HttpsSite>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HttpsSite {
+    /// empty for what the server shows to a client that names no host
+    #[prost(string, tag = "1")]
+    pub host: ::prost::alloc::string::String,
+    /// of the container
+    #[prost(uint32, tag = "2")]
+    pub port: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Headroom {

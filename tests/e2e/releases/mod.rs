@@ -6,6 +6,7 @@ mod defaults;
 mod history;
 mod hooks;
 mod leader;
+mod own_tls;
 mod repairs;
 mod transfers;
 mod views;

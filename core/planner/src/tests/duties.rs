@@ -88,3 +88,19 @@ fn new_route_or_port_has_to_serve_what_the_former_one_did() {
         }
     }
 }
+
+#[test]
+fn sites_behind_tls_are_passed_on_unless_the_service_gives_up_its_ports() {
+    let (mesh, mut served) = published(443, 443);
+    served.https_sites.insert(HttpsSite { host: "a.test".parse().ok(), port: 443 });
+    let in_host_mode = json!([{ "TargetPort": 443, "PublishedPort": 443, "PublishMode": "host" }]);
+    for (after, is_kept) in [
+        (mesh.clone(), true),
+        (vec![("/EndpointSpec/Ports", in_host_mode)], true),
+        (vec![("/EndpointSpec", json!({}))], false),
+    ] {
+        let duties = Cluster::serving(site("v1", &mesh)).duties_after(&served, site("v2", &after)).remove(0);
+        assert_eq!(duties.https_sites == served.https_sites, is_kept, "{after:?}");
+        assert_eq!(duties.listens || !duties.ports.is_empty(), is_kept, "{after:?}");
+    }
+}

@@ -4,21 +4,26 @@
 //! This is not a liveness check: a container passes once, unless a new version begins to fail in its first seconds. The clearer the
 //! evidence of a mistake, the sooner it fails.
 
+mod client_hello;
+mod evidence;
 mod probe;
+mod unchecked;
 mod usual_ports;
+mod web_ports;
 
 pub use probe::{Probe, ProbeFailure, is_gated};
+pub use unchecked::Unchecked;
+pub use web_ports::OpenPort;
 
 use crate::start_wait::{START_LIMIT, StartWait};
 use alloc::format;
 use alloc::string::String;
 use core::time::Duration;
+use evidence::{CANNOT_PROBE_LIMIT, Evidence};
 use probe::Subject;
-use swarm_model::{AssignedTask, BackendProtocol, REGRESSION_CHECK_LABEL, Serving, TaskState};
+use swarm_model::{AssignedTask, HttpsSite, Serving, TaskState};
 
 const MAX_DOUBLINGS: u32 = 8;
-/// A container that its node cannot probe for this long is left to its health check, and fails without one.
-const CANNOT_PROBE_LIMIT: Duration = Duration::from_secs(30);
 /// A rollout keeps the old tasks this long by default.
 const TRIAL: Duration = Duration::from_secs(5);
 
@@ -29,6 +34,7 @@ pub struct ProbeGate {
     passed: Option<String>,
     waiting: Option<Waiting>,
     serves: Serving,
+    has_health_check: bool,
     trial: Trial,
 }
 
@@ -58,13 +64,6 @@ struct Waiting {
     evidence: Option<Evidence>,
 }
 
-#[derive(Debug, Clone)]
-struct Evidence {
-    probe: Probe,
-    failure: ProbeFailure,
-    since: Duration,
-}
-
 impl ProbeGate {
     /// Call this on each step of a task that has probes, before `TaskHistory::next`. `running` is the ID of its running container.
     pub fn observe(&mut self, task: &AssignedTask, running: Option<&str>, check: GateCheck, now: Duration) {
@@ -82,6 +81,7 @@ impl ProbeGate {
         if self.serves.is_empty() {
             self.serves.clone_from(&recorded.start.serves);
         }
+        self.has_health_check = running.map_or(recorded.start.has_health_check, |_| check.has_command);
         let Some(container) = running else { return };
         if self.has_passed(container) {
             self.waiting = None;
@@ -121,6 +121,14 @@ impl ProbeGate {
         &self.serves
     }
 
+    pub(crate) fn has_health_check(&self) -> bool {
+        self.has_health_check
+    }
+
+    pub fn has_room_for_site(&self) -> bool {
+        self.serves.https_sites.len() < Serving::MAX_ITEMS
+    }
+
     /// True if a container of the task has passed this probe in full.
     pub fn has_served(&self, probe: &Probe) -> bool {
         match &probe.subject {
@@ -129,6 +137,7 @@ impl ProbeGate {
             Subject::AnyPort => self.serves.listens,
             Subject::Http { published: Some(port) } => self.serves.http_ports.contains(port),
             Subject::Http { published: None } => self.serves.http_targets.contains(&probe.address.port()),
+            Subject::Https { .. } => self.serves.https_sites.contains(&https_site(probe)),
         }
     }
 
@@ -138,7 +147,7 @@ impl ProbeGate {
             Subject::Port(_) => !self.has_served(probe),
             // A port for metrics may open long before the main one.
             Subject::AnyPort => self.serves.http_targets.is_empty(),
-            Subject::Route { .. } | Subject::Http { .. } => false,
+            Subject::Route { .. } | Subject::Http { .. } | Subject::Https { .. } => false,
         })
     }
 
@@ -149,6 +158,7 @@ impl ProbeGate {
             Subject::AnyPort => self.serves.listens = true,
             Subject::Http { published: Some(port) } => self.serves.http_ports.extend([*port]),
             Subject::Http { published: None } => self.serves.http_targets.extend([probe.address.port()]),
+            Subject::Https { .. } => self.serves.https_sites.extend([https_site(probe)]),
         }
     }
 
@@ -156,8 +166,11 @@ impl ProbeGate {
     pub fn tolerates(&self, probe: &Probe, failure: ProbeFailure) -> bool {
         match (&probe.subject, failure) {
             (Subject::Port(_) | Subject::AnyPort, _) => !probe.is_strict,
+            // Like a route, a site may be removed. And a proxy that orders its own certificates needs the traffic to get them.
+            (Subject::Https { .. }, ProbeFailure::UnknownHost) => true,
             // The version has worked, so a later container is not to blame.
-            (Subject::Http { .. }, _) | (Subject::Route { .. }, ProbeFailure::ServerError(_)) => {
+            (Subject::Http { .. } | Subject::Https { .. }, _)
+            | (Subject::Route { .. }, ProbeFailure::ServerError(_)) => {
                 !probe.is_strict || self.passed.is_some()
             }
             (Subject::Route { .. }, _) => false,
@@ -216,31 +229,7 @@ impl ProbeGate {
         };
         let factor = 2_u32.pow(failures.min(MAX_DOUBLINGS));
         let deadline = (waiting.since + START_LIMIT * factor).min(evidence.since + evidence.limit() * factor);
-        let problem = evidence.describe();
-        let (message, error) = match &evidence.probe.subject {
-            Subject::Route { name, .. } if evidence.is_regression() => {
-                (format!("waiting for {name}: {problem}"), format!("{name} is broken: {problem}"))
-            }
-            Subject::Route { name, .. } => (
-                format!("waiting for an HTTP response for {name}: {problem}"),
-                format!("no HTTP response for {name}: {problem}"),
-            ),
-            Subject::Port(port) => (
-                format!("waiting for published port {}: {problem}", port.published),
-                format!("published port {} worked before, but {problem}", port.published),
-            ),
-            Subject::Http { published } => {
-                let port = published.unwrap_or(evidence.probe.address.port());
-                (
-                    format!("waiting for HTTP on port {port}: {problem}"),
-                    format!("HTTP on port {port} is broken: {problem}"),
-                )
-            }
-            Subject::AnyPort => (
-                format!("waiting for a port to open: {problem}"),
-                format!("the previous version had an open port, but {problem}"),
-            ),
-        };
+        let (message, error) = evidence.messages();
         Some(StartWait {
             message,
             since: waiting.since,
@@ -251,80 +240,8 @@ impl ProbeGate {
     }
 }
 
-impl Evidence {
-    /// The routes are probed before the ports, so they have responded.
-    fn is_regression(&self) -> bool {
-        !matches!(self.probe.subject, Subject::Route { .. })
-            || matches!(self.failure, ProbeFailure::ServerError(_))
-    }
-
-    /// How long it must last until the container has failed.
-    fn limit(&self) -> Duration {
-        match self.failure {
-            ProbeFailure::OtherProtocol => Duration::from_secs(15),
-            ProbeFailure::CannotProbe => CANNOT_PROBE_LIMIT * 2,
-            // An entrypoint may run a temporary server on localhost.
-            ProbeFailure::OtherAddress(_) | ProbeFailure::Closed => Duration::from_secs(60),
-            // A metrics port may open long before the main one.
-            ProbeFailure::OtherPort(_) => Duration::from_secs(150),
-            // An application that warms up, or the web server in front of it, responds with these.
-            ProbeFailure::NotListening | ProbeFailure::TimedOut | ProbeFailure::ServerError(502..=504) => {
-                START_LIMIT
-            }
-            ProbeFailure::ServerError(_) => Duration::from_secs(45),
-        }
-    }
-
-    fn describe(&self) -> String {
-        let port = self.probe.address.port();
-        match self.failure {
-            ProbeFailure::NotListening if self.probe.subject == Subject::AnyPort => {
-                "nothing listens on 0.0.0.0".into()
-            }
-            ProbeFailure::CannotProbe if self.probe.subject == Subject::AnyPort => {
-                "the node cannot see its ports".into()
-            }
-            ProbeFailure::NotListening => format!("nothing listens on port {port}"),
-            ProbeFailure::OtherPort(other) => format!("the container listens on port {other}, not on {port}"),
-            ProbeFailure::OtherAddress(ip) => format!("port {port} is open only on {ip}"),
-            ProbeFailure::TimedOut => format!("requests to port {port} time out"),
-            ProbeFailure::Closed => format!("port {port} closes connections without a response"),
-            ProbeFailure::OtherProtocol => format!("port {port} responds with another protocol"),
-            ProbeFailure::ServerError(status) => {
-                format!("it responds with status {status}, unlike the previous version")
-            }
-            ProbeFailure::CannotProbe => format!("the node cannot reach port {port}"),
-        }
-    }
-
-    fn fix(&self) -> String {
-        const OR_WAIT: &str = "or set healthcheck.start_period for a slow start";
-        match (self.failure, &self.probe.subject) {
-            (ProbeFailure::OtherAddress(_), _) => "listen on 0.0.0.0".into(),
-            (ProbeFailure::CannotProbe, _) => "add a health check, which then replaces the probe".into(),
-            (ProbeFailure::ServerError(_), _)
-            | (_, Subject::Port(_) | Subject::AnyPort | Subject::Http { .. }) => {
-                format!(
-                    "fix the program, {OR_WAIT}; if this is intended, set the service label {REGRESSION_CHECK_LABEL}=false"
-                )
-            }
-            (ProbeFailure::Closed | ProbeFailure::OtherProtocol, Subject::Route { backend, .. }) => {
-                match backend {
-                    BackendProtocol::Http1 => {
-                        "serve HTTP without TLS there, or set `backend: h2c` for gRPC".into()
-                    }
-                    BackendProtocol::H2c => "serve HTTP/2 without TLS there, or remove `backend: h2c`".into(),
-                }
-            }
-            (ProbeFailure::TimedOut, _) => format!("check why the program does not respond, {OR_WAIT}"),
-            (ProbeFailure::NotListening, _) if self.probe.is_strict => {
-                format!("check why the program does not listen, {OR_WAIT}")
-            }
-            (ProbeFailure::NotListening | ProbeFailure::OtherPort(_), _) => {
-                format!("correct the route's port, {OR_WAIT}")
-            }
-        }
-    }
+fn https_site(probe: &Probe) -> HttpsSite {
+    HttpsSite { host: probe.tls_host().cloned(), port: probe.address.port() }
 }
 
 #[cfg(test)]

@@ -1,6 +1,5 @@
 //! Says what a node checks at the target ports of a task, and what the result means.
 
-use super::usual_ports::is_usual_for_http;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -9,16 +8,13 @@ use core::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use core::time::Duration;
 use swarm_model::typed::yes_or_no;
 use swarm_model::{
-    AssignedTask, BackendProtocol, Endpoint, HttpRoute, NodeAssignment, Protocol, PublishedPort,
-    REGRESSION_CHECK_LABEL, RELEASE_RUNS_LEVEL, RouteAction, Serving, routes_of_labels, stack_name,
+    AssignedTask, BackendProtocol, Endpoint, HttpRoute, Labels, NodeAssignment, Protocol, PublishedPort,
+    REGRESSION_CHECK_LABEL, RELEASE_RUNS_LEVEL, RouteAction, Serving, SiteName, routes_of_labels, stack_name,
 };
 
 /// The connection preface, and an empty SETTINGS frame (RFC 9113, section 3.4).
 const H2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 const H2_SETTINGS: u8 = 4;
-/// For a port without a route. Applications that check the host are most likely to allow this one.
-const ROOT_REQUEST: &[u8] =
-    b"HEAD / HTTP/1.1\r\nHost: localhost\r\nUser-Agent: swarmd-probe\r\nConnection: close\r\n\r\n";
 
 /// The task's address on `ingress`, if its routes have to respond. Jobs and hook steps are never the target of a route.
 fn routed_address(assigned: &NodeAssignment, task: &AssignedTask) -> Option<Ipv4Addr> {
@@ -39,8 +35,8 @@ fn is_in_range(port: &PublishedPort, all: &[PublishedPort]) -> bool {
     BTreeSet::from_iter(all.iter().filter(is_near).map(|other| other.target)).len() > 3
 }
 
-fn checks_regressions(task: &AssignedTask) -> bool {
-    task.service_labels.get(REGRESSION_CHECK_LABEL).is_none_or(|value| yes_or_no(value) != Some(false))
+pub(super) fn checks_regressions(service_labels: &Labels) -> bool {
+    service_labels.get(REGRESSION_CHECK_LABEL).is_none_or(|value| yes_or_no(value) != Some(false))
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,6 +57,8 @@ pub(super) enum Subject {
     AnyPort,
     /// A port without a route on which the program responds to HTTP, or may do so.
     Http { published: Option<u16> },
+    /// The same for one site behind TLS. Without a host, the handshake names none.
+    Https { host: Option<SiteName> },
 }
 
 /// Why a probe has not passed in full.
@@ -75,6 +73,8 @@ pub enum ProbeFailure {
     /// The container closed the connection without a response.
     Closed,
     OtherProtocol,
+    /// The server refuses the TLS handshake, or its certificate is not for the probe's host.
+    UnknownHost,
     /// The response has this status, which is 500 or more.
     ServerError(u16),
     /// The node cannot open a socket at the task's address, as with a runtime that has its own network stack.
@@ -84,7 +84,7 @@ pub enum ProbeFailure {
 impl ProbeFailure {
     /// True if the program does not speak HTTP on the port, so that it should get no further request.
     pub fn rules_out_http(self) -> bool {
-        matches!(self, Self::Closed | Self::OtherProtocol)
+        matches!(self, Self::Closed | Self::OtherProtocol | Self::UnknownHost)
     }
 }
 
@@ -111,59 +111,9 @@ impl Probe {
         if probes.is_empty() && !task.is_job {
             probes.extend(endpoints.filter_map(Endpoint::ipv4).next().map(|ip| Self::of_any_port(task, ip)));
         }
-        let of_http = Vec::from_iter(probes.iter().flat_map(|probe| probe.http_duties(task)));
-        probes.extend(of_http);
+        let of_web = Vec::from_iter(probes.iter().flat_map(|probe| probe.web_duties(task)));
+        probes.extend(of_web);
         probes
-    }
-
-    /// The probes of those ports that this one stands for, and on which the task's predecessors have responded to HTTP.
-    pub(super) fn http_duties(&self, task: &AssignedTask) -> Vec<Self> {
-        let is_http = match self.subject {
-            Subject::Port(port) => task.must_serve.http_ports.contains(&port.published),
-            _ => true,
-        };
-        let probes =
-            self.for_http(&task.must_serve.http_targets).into_iter().filter(|_| self.is_strict && is_http);
-        probes.map(|probe| Self { is_strict: true, ..probe }).collect()
-    }
-
-    /// True if the node may find out whether the task's ports respond to HTTP.
-    pub fn may_guess(task: &AssignedTask) -> bool {
-        task.has_safe_defaults && checks_regressions(task)
-    }
-
-    /// The probes of those open ports that get no request from `all` the task's probes. The likely ones come first.
-    pub fn http_guesses(all: &[Self], listeners: &[SocketAddr]) -> Vec<Self> {
-        let open = BTreeSet::from_iter(listeners.iter().map(SocketAddr::port));
-        let guesses_of = |probe: &Self| probe.for_http(&open);
-        let is_new = |guess: &Self| {
-            all.iter().all(|probe| probe.request().is_none() || probe.address != guess.address)
-        };
-        let is_open = |guess: &Self| guess.check_listeners(listeners, all).is_ok();
-        let mut guesses = Vec::from_iter(all.iter().flat_map(guesses_of).filter(is_new).filter(is_open));
-        guesses.sort_by_key(|guess| !guess.is_likely_http());
-        guesses
-    }
-
-    /// If not, a guess is sent only once the port has been seen to respond to another client with HTTP.
-    pub fn is_likely_http(&self) -> bool {
-        self.subject == (Subject::Http { published: Some(80) }) || is_usual_for_http(self.address.port())
-    }
-
-    /// A request for each TCP port that this probe stands for. If that is any port, they are `targets`.
-    fn for_http(&self, targets: &BTreeSet<u16>) -> Vec<Self> {
-        match self.subject {
-            Subject::Port(port) if port.protocol == Protocol::Tcp => {
-                Vec::from([self.request_to(port.target, Some(port.published))])
-            }
-            Subject::AnyPort => targets.iter().map(|target| self.request_to(*target, None)).collect(),
-            _ => Vec::new(),
-        }
-    }
-
-    fn request_to(&self, target: u16, published: Option<u16>) -> Self {
-        let address = SocketAddrV4::new(*self.address.ip(), target);
-        Self { address, subject: Subject::Http { published }, is_strict: false }
     }
 
     /// One probe for each target port and protocol, with a route that the task has to serve if there is one.
@@ -176,7 +126,7 @@ impl Probe {
             let name = route.name();
             probes.entry((target, backend)).or_insert_with(|| Self {
                 address: SocketAddrV4::new(ip, target),
-                is_strict: task.must_serve.routes.contains(&name) && checks_regressions(task),
+                is_strict: task.must_serve.routes.contains(&name) && checks_regressions(&task.service_labels),
                 subject: Subject::Route { name, backend, request: request(&route, backend, strip_path) },
             });
         }
@@ -184,12 +134,12 @@ impl Probe {
     }
 
     pub(super) fn of_port(task: &AssignedTask, ip: Ipv4Addr, port: PublishedPort) -> Self {
-        let is_strict = task.must_serve.has_port(&port) && checks_regressions(task);
+        let is_strict = task.must_serve.has_port(&port) && checks_regressions(&task.service_labels);
         Self { address: SocketAddrV4::new(ip, port.target), subject: Subject::Port(port), is_strict }
     }
 
     pub(super) fn of_any_port(task: &AssignedTask, ip: Ipv4Addr) -> Self {
-        let is_strict = task.must_serve.listens && checks_regressions(task);
+        let is_strict = task.must_serve.listens && checks_regressions(&task.service_labels);
         Self { address: SocketAddrV4::new(ip, 0), subject: Subject::AnyPort, is_strict }
     }
 
@@ -198,23 +148,39 @@ impl Probe {
         self.is_strict
             && matches!(
                 self.subject,
-                Subject::Route { backend: BackendProtocol::Http1, .. } | Subject::Http { .. }
+                Subject::Route { backend: BackendProtocol::Http1, .. }
+                    | Subject::Http { .. }
+                    | Subject::Https { .. }
             )
     }
 
     /// `None` if the node sends nothing, and calls [`Self::check_listeners`] instead.
-    pub fn request(&self) -> Option<&[u8]> {
+    pub fn request(&self) -> Option<Vec<u8>> {
         match &self.subject {
-            Subject::Route { request, .. } => Some(request),
-            Subject::Http { .. } => Some(ROOT_REQUEST),
+            Subject::Route { request, .. } => Some(request.clone()),
+            Subject::Https { host: Some(host) } => Some(head(host.as_str(), "/")),
+            // Applications that check the host are most likely to allow this one.
+            Subject::Http { .. } | Subject::Https { host: None } => Some(head("localhost", "/")),
             Subject::Port(_) | Subject::AnyPort => None,
+        }
+    }
+
+    pub fn uses_tls(&self) -> bool {
+        matches!(self.subject, Subject::Https { .. })
+    }
+
+    /// The name in the TLS handshake. The server's certificate has to list it.
+    pub fn tls_host(&self) -> Option<&SiteName> {
+        match &self.subject {
+            Subject::Https { host } => host.as_ref(),
+            _ => None,
         }
     }
 
     pub fn protocol(&self) -> Protocol {
         match &self.subject {
-            Subject::Route { .. } | Subject::AnyPort | Subject::Http { .. } => Protocol::Tcp,
             Subject::Port(port) => port.protocol,
+            _ => Protocol::Tcp,
         }
     }
 
@@ -279,11 +245,13 @@ fn request(route: &HttpRoute, backend: BackendProtocol, strip_path: bool) -> Vec
     let path = if strip_path { "/" } else { route.path.as_str() };
     match backend {
         BackendProtocol::H2c => H2_PREFACE.to_vec(),
-        BackendProtocol::Http1 => format!(
-            "HEAD {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: swarmd-probe\r\nConnection: close\r\n\r\n"
-        )
-        .into_bytes(),
+        BackendProtocol::Http1 => head(&host, path),
     }
+}
+
+fn head(host: &str, path: &str) -> Vec<u8> {
+    format!("HEAD {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: swarmd-probe\r\nConnection: close\r\n\r\n")
+        .into_bytes()
 }
 
 /// `rest` follows `HTTP/1.`, as in `1 200`.

@@ -7,7 +7,7 @@ use crate::{
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::Ipv4Addr;
-use swarm_model::{FailureReason, Protocol, PublishedPort, Readiness, TaskStatus};
+use swarm_model::{FailureReason, Protocol, PublishedPort, REGRESSION_CHECK_LABEL, Readiness, TaskStatus};
 
 const HEALTHY: ContainerState = ContainerState::Running(Health::Healthy);
 
@@ -250,7 +250,7 @@ fn only_open_ports_that_are_usual_for_http_get_a_request_at_once() {
         ["[::]:8000", "0.0.0.0:6379", "0.0.0.0:7000", "127.0.0.1:8080"].map(|at| at.parse().unwrap());
     let guesses = |all: &[Probe]| {
         Vec::from_iter(
-            Probe::http_guesses(all, &listeners).iter().map(|one| (one.address.port(), one.is_likely_http())),
+            OpenPort::all_of(all, &listeners).iter().map(|one| (one.address.port(), one.is_likely_http())),
         )
     };
     let published = |published, target| {
@@ -269,7 +269,7 @@ fn port_that_responded_to_http_has_to_do_so_at_its_new_target() {
     let port = PublishedPort { protocol: Protocol::Tcp, published: 8080, target: 7000 };
     let mut task = crate::testing::task("{}");
     task.must_serve.ports.insert(port);
-    let duties = |task: &AssignedTask| Probe::of_port(task, Ipv4Addr::LOCALHOST, port).http_duties(task);
+    let duties = |task: &AssignedTask| Probe::of_port(task, Ipv4Addr::LOCALHOST, port).web_duties(task);
     assert_eq!(duties(&task), []);
     task.must_serve.http_ports.insert(8080);
     let probe = duties(&task).remove(0);
@@ -286,6 +286,33 @@ fn published_number_that_a_task_will_take_over_is_no_container_port() {
     let mut task = crate::testing::task("{}");
     task.must_serve =
         Serving { listens: true, http_ports: [8080].into(), http_targets: [80].into(), ..Serving::default() };
-    let duties = Probe::of_any_port(&task, Ipv4Addr::LOCALHOST).http_duties(&task);
+    let duties = Probe::of_any_port(&task, Ipv4Addr::LOCALHOST).web_duties(&task);
     assert_eq!(Vec::from_iter(duties.iter().map(|probe| probe.address.port())), [80]);
+}
+
+#[test]
+fn site_behind_tls_follows_its_published_port_and_may_be_removed() {
+    let port = |published, target| PublishedPort { protocol: Protocol::Tcp, published, target };
+    let mut task = crate::testing::task("{}");
+    task.must_serve.ports = [port(80, 80), port(443, 443)].into();
+    task.must_serve.https_sites.insert(HttpsSite { host: "a.test".parse().ok(), port: 443 });
+    let duties = |port| Probe::of_port(&task, Ipv4Addr::LOCALHOST, port).web_duties(&task);
+    assert_eq!(duties(port(80, 443)), []);
+    let probe = duties(port(443, 8443)).remove(0);
+    assert_eq!((probe.address.port(), probe.tls_host().unwrap().as_str()), (8443, "a.test"));
+    let failures = [ProbeFailure::ServerError(502), ProbeFailure::Closed, ProbeFailure::UnknownHost];
+    assert_eq!(failures.map(|failure| ProbeGate::default().tolerates(&probe, failure)), [false, false, true]);
+}
+
+#[test]
+fn unusual_tls_port_gets_a_request_only_if_its_client_offers_http() {
+    let any = [Probe::of_any_port(&crate::testing::task("{}"), Ipv4Addr::LOCALHOST)];
+    let is_probed = |number, protocol| {
+        let port = OpenPort::all_of(&any, &[(Ipv4Addr::UNSPECIFIED, number).into()])[0];
+        port.https_like(&client_hello::tests::hello("a.test", protocol)).is_some()
+    };
+    assert_eq!(
+        [is_probed(993, "imap"), is_probed(7000, "http/1.1"), is_probed(443, "")],
+        [false, true, true]
+    );
 }

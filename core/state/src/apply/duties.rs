@@ -23,7 +23,9 @@ pub fn of_new_task(state: &State, service: &Service, slot: SlotId) -> Serving {
     let mut duties = started.take(MAX_COMPARED).map(passed_on).reduce(in_common).unwrap_or_default();
     follow_new_names(&mut duties, service);
     duties.ports.retain(|port| service.ports.iter().any(|open| open.port.host_port() == port.host_port()));
-    duties.listens = duties.listens && !service.spec.is_site() && state.may_be_called_by_site(service);
+    let has_host_ports = service.spec.host_ports().next().is_some();
+    duties.listens =
+        duties.listens && !service.spec.is_site() && (has_host_ports || state.may_be_called_by_site(service));
     let is_update =
         service.update.as_ref().is_some_and(|update| update.phase.is_open() && !update.phase.is_rollback());
     // Only a new version has something to prove. Any other task need only show that its program has started.
@@ -34,11 +36,13 @@ pub fn of_new_task(state: &State, service: &Service, slot: SlotId) -> Serving {
         duties.routes.clear();
         duties.http_ports.clear();
         duties.http_targets.clear();
+        duties.https_sites.clear();
         duties.listens = duties.listens && state.has_visitors(service);
     }
     for held in served_by_holders(state, service).into_iter().filter(|held| !held.ports.is_empty()) {
         duties.ports.extend(&held.ports);
         duties.http_ports.extend(&held.http_ports);
+        duties.https_sites.extend(held.https_sites.iter().cloned());
     }
     let taken = service.spec.routes.iter().filter(|route| holder_serves(state, service, route));
     duties.routes.extend(taken.take(Serving::MAX_ITEMS).map(HttpRoute::name));
@@ -57,6 +61,10 @@ fn follow_new_names(duties: &mut Serving, service: &Service) {
         duties.listens |=
             !http_targets.is_empty() || listened.iter().any(|(protocol, _)| *protocol == Protocol::Tcp);
         duties.http_targets = http_targets;
+        // Then the proxy usually takes over TLS.
+        if !listened.is_empty() && service.spec.ports.is_empty() {
+            duties.https_sites.clear();
+        }
         return;
     }
     let routes = &service.spec.routes;
@@ -136,11 +144,7 @@ fn holder_serves(state: &State, service: &Service, route: &HttpRoute) -> bool {
 fn passed_on(task: &Task) -> Serving {
     let mut serving = task.status.start.serves.clone();
     if !task.is_running() && !task.was_good {
-        serving.ports.extend(&task.must_serve.ports);
-        serving.routes.extend(task.must_serve.routes.iter().cloned());
-        serving.listens |= task.must_serve.listens;
-        serving.http_ports.extend(&task.must_serve.http_ports);
-        serving.http_targets.extend(&task.must_serve.http_targets);
+        serving.add(&task.must_serve);
     }
     serving
 }
@@ -150,7 +154,6 @@ fn in_common(mut one: Serving, other: Serving) -> Serving {
     one.routes.retain(|route| other.routes.contains(route));
     one.listens &= other.listens;
     // A node may know a port's protocol only from its traffic, which not every replica gets.
-    one.http_ports.extend(other.http_ports);
-    one.http_targets.extend(other.http_targets);
+    one.add_web_ports(&other);
     one
 }

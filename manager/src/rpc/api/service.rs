@@ -7,6 +7,7 @@ use super::service_data::{check_data, check_writers};
 use super::service_gates::{self, check_canary_count, promotion_warning, release_part};
 use super::service_warnings::{
     cluster_warnings, older_nodes_warning, private_alias_warnings, site_gap_warning, spec_warnings,
+    unchecked_warning,
 };
 use super::volume::record_existing;
 use super::{certificate_secrets, route_logins, routes};
@@ -222,6 +223,7 @@ pub fn update_command(
     let same_container = same_container_versions(before, &spec);
     if has_safe_defaults && !same_container.contains(&before.version) {
         warnings.extend(records.read(|state| site_gap_warning(state, before, &spec)));
+        warnings.extend(records.read(|state| unchecked_warning(state, before, &spec)));
     }
     let update = UpdateService {
         service: before.id,

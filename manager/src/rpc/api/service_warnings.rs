@@ -10,7 +10,7 @@ use swarm_model::{
     UpdateOrder,
 };
 use swarm_planner::{has_outdated_targets, why_site_stops};
-use swarm_services::{TaskTemplate, health_check_calls, parse_stored, replica_volume_warning};
+use swarm_services::{TaskTemplate, Unchecked, health_check_calls, parse_stored, replica_volume_warning};
 use swarm_state::{NameChange, NameConflict, State};
 
 /// Reasons why the cluster starts no tasks, or leaves a node behind.
@@ -139,6 +139,22 @@ pub fn site_gap_warning(state: &State, before: &Service, spec: &StoredSpec) -> O
     let reason = why_site_stops(state, before, spec, swarm_os::now_ms())
         .filter(|_| stop_first_warning(spec).is_none())?;
     Some(format!("its only task stops before the new one starts, because {reason}"))
+}
+
+/// For an update that replaces the service's containers.
+pub fn unchecked_warning(state: &State, before: &Service, spec: &StoredSpec) -> Option<String> {
+    if before.spec.ports.is_empty() && !state.has_visitors(before) {
+        return None;
+    }
+    let running = state.tasks_of(&before.id).filter(|task| task.is_running());
+    let reports = Vec::from_iter(running.map(|task| &task.status.start));
+    let port = match Unchecked::of(&before.spec, spec, &reports)? {
+        Unchecked::AllPorts => "its ports".to_owned(),
+        Unchecked::HttpsPort(port) => format!("port {port}"),
+    };
+    Some(format!(
+        "the update checks only that the new version opens {port}; add a health check to catch errors there"
+    ))
 }
 
 /// Without a virtual IP, the name resolves to all tasks, which a program may need in order to find its peers.

@@ -3,6 +3,8 @@
 //! A probe connects to the task's address on `ingress`, as the proxy does. It starts in the container's own namespace, because not every
 //! node has a router, and so that it crosses no network policy.
 
+mod guessing;
+
 use crate::context::WorkerContext;
 use crate::files::open_sockets::OpenSockets;
 use std::io;
@@ -11,13 +13,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::api::ContainerDetails;
-use swarm_kernel::{HttpWatch, KernelError};
-use swarm_model::{AssignedTask, Protocol, Serving, TaskId};
+use swarm_model::{AssignedTask, TaskId};
 use swarm_netns::NetNs;
-use swarm_services::{Probe, ProbeFailure, ProbeGate, is_gated};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use swarm_services::{OpenPort, Probe, ProbeFailure, ProbeGate, is_gated};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -62,7 +62,7 @@ impl Prober {
             return has_passed;
         };
         let netns = details.network_settings.sandbox_key.clone();
-        let may_guess = Probe::may_guess(task);
+        let may_guess = OpenPort::may_guess(task);
         let wanted = ProbedContainer { task: task.id, id: details.id.clone(), netns, probes, may_guess };
         if self.current.as_ref().is_none_or(|(container, _)| *container != wanted) {
             let probing = tokio::spawn(wanted.clone().probe(host.clone()));
@@ -85,7 +85,7 @@ impl ProbedContainer {
                 self.probe_until_passed(&host).await;
             }
         }
-        tokio::join!(self.find_what_it_serves(&host), self.find_http_ports(&host));
+        tokio::join!(self.find_what_it_serves(&host), self.guess_web_ports(&host));
     }
 
     async fn probe_until_passed(&self, host: &WorkerContext) {
@@ -129,7 +129,7 @@ impl ProbedContainer {
     /// A ready container may open a port later, or still be warming up.
     async fn find_what_it_serves(&self, host: &WorkerContext) {
         let began = Instant::now();
-        let is_open = |probe: &&Probe| !with_gate(host, self.task, |gate| gate.has_served(probe));
+        let is_open = |probe: &&Probe| !self.has_served(host, probe);
         while self.probes.iter().any(|probe| is_open(&probe))
             && let Some(pause) = Probe::pause_when_ready(began.elapsed())
         {
@@ -142,63 +142,8 @@ impl ProbedContainer {
         }
     }
 
-    async fn find_http_ports(&self, host: &Arc<WorkerContext>) {
-        let began = Instant::now();
-        let mut known = Vec::new();
-        let mut trials = JoinSet::new();
-        while self.may_guess
-            && let Some(pause) = Probe::pause_when_ready(began.elapsed())
-        {
-            sleep(pause).await;
-            let may_find_more = with_gate(host, self.task, |gate| gate.may_open_port(&self.probes));
-            for guess in self.http_guesses().await {
-                if known.len() < Serving::MAX_ITEMS && !known.contains(&guess) {
-                    known.push(guess.clone());
-                    trials.spawn(self.clone().try_guess(host.clone(), guess));
-                }
-            }
-            if !may_find_more {
-                break;
-            }
-        }
-        trials.join_all().await;
-    }
-
-    /// A port that turns out to have another protocol gets only one request.
-    async fn try_guess(self, host: Arc<WorkerContext>, guess: Probe) {
-        if with_gate(&host, self.task, |gate| gate.has_served(&guess)) || !self.may_send(&guess).await {
-            return;
-        }
-        let began = Instant::now();
-        while let Err(failure) = self.attempt_and_note(&host, &guess, began).await {
-            match Probe::pause_when_ready(began.elapsed()) {
-                Some(pause) if !failure.rules_out_http() => sleep(pause).await,
-                _ => return,
-            }
-        }
-        host.task_board.note_container_event(&self.id);
-    }
-
-    /// May wait for as long as the container runs.
-    async fn may_send(&self, guess: &Probe) -> bool {
-        if guess.is_likely_http() {
-            return true;
-        }
-        let seen = self.watch_for_http(guess.address.port()).await;
-        if let Err(e) = &seen {
-            tracing::debug!("cannot watch task {}: {e}", self.task.short());
-        }
-        seen.unwrap_or(false)
-    }
-
-    async fn watch_for_http(&self, port: u16) -> Result<bool, KernelError> {
-        let watch = HttpWatch::open(&NetNs::open(&self.netns)?, port).await?;
-        watch.sees_response().await
-    }
-
-    async fn http_guesses(&self) -> Vec<Probe> {
-        let open = self.in_namespace(OpenSockets::read).await;
-        open.map(|open| Probe::http_guesses(&self.probes, &open.addresses(Protocol::Tcp))).unwrap_or_default()
+    fn has_served(&self, host: &WorkerContext, probe: &Probe) -> bool {
+        with_gate(host, self.task, |gate| gate.has_served(probe))
     }
 
     async fn attempt_and_note(
@@ -226,7 +171,8 @@ impl ProbedContainer {
         };
         let Some(request) = probe.request() else { return probe.check_listeners(&listeners, &self.probes) };
         match socket.connect(probe.address.into()).await {
-            Ok(stream) => probe.check_response(&exchange(stream, request).await.unwrap_or_default()),
+            Ok(stream) if probe.uses_tls() => send_over_tls(probe, stream, &request).await,
+            Ok(stream) => probe.check_response(&exchange(stream, &request).await.unwrap_or_default()),
             Err(e) => Err(match e.kind() {
                 io::ErrorKind::ConnectionRefused => probe.explain_refusal(&listeners, &self.probes),
                 io::ErrorKind::ConnectionReset => ProbeFailure::Closed,
@@ -255,8 +201,20 @@ impl ProbedContainer {
     }
 }
 
+async fn send_over_tls(probe: &Probe, stream: TcpStream, request: &[u8]) -> Result<(), ProbeFailure> {
+    match swarm_unverified_tls::connect(stream, probe.tls_host()).await {
+        Ok(stream) if probe.tls_host().is_none_or(|host| swarm_unverified_tls::claims(&stream, host)) => {
+            probe.check_response(&exchange(stream, request).await.unwrap_or_default())
+        }
+        Ok(_) => Err(ProbeFailure::UnknownHost),
+        Err(e) if swarm_unverified_tls::is_refusal(&e) => Err(ProbeFailure::UnknownHost),
+        Err(e) if e.kind() == io::ErrorKind::InvalidData => Err(ProbeFailure::OtherProtocol),
+        Err(_) => Err(ProbeFailure::Closed),
+    }
+}
+
 /// Returns the start of the response.
-async fn exchange(mut stream: TcpStream, request: &[u8]) -> io::Result<Vec<u8>> {
+async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &[u8]) -> io::Result<Vec<u8>> {
     stream.write_all(request).await?;
     let mut start = Vec::new();
     (&mut stream).take(Probe::RESPONSE_BYTES).read_to_end(&mut start).await?;
