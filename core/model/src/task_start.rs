@@ -100,6 +100,10 @@ impl Serving {
         }
     }
 
+    pub(crate) fn https_hosts(&self) -> BTreeSet<&SiteName> {
+        self.https_sites.iter().filter_map(|site| site.host.as_ref()).collect()
+    }
+
     pub fn add(&mut self, other: &Self) {
         self.ports.extend(&other.ports);
         self.routes.extend(other.routes.iter().cloned());

@@ -7714,6 +7714,9 @@ pub struct Task {
     /// only for a pending task without a node
     #[prost(message, optional, tag = "31")]
     pub unsuitable_nodes: ::core::option::Option<UnsuitableNodes>,
+    /// its predecessors served these over TLS, and it runs without a certificate for them
+    #[prost(string, repeated, tag = "41")]
+    pub dropped_hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// How many nodes cannot run a task, by the kinds of reasons that Docker's scheduler has.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

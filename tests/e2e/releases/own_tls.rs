@@ -113,7 +113,7 @@ mod slow {
             nginx.wait_for_probe_over_tls()?;
             let renamed = nginx.deploy(3, "other.test", 200, "")?;
             ensure!(!renamed.contains(WARNING), "{renamed}");
-            Ok(())
+            ensure_contains(&renamed, &["no certificate for shop.test"])
         });
     }
 }

@@ -158,6 +158,7 @@ impl ProbeGate {
             Subject::AnyPort => self.serves.listens = true,
             Subject::Http { published: Some(port) } => self.serves.http_ports.extend([*port]),
             Subject::Http { published: None } => self.serves.http_targets.extend([probe.address.port()]),
+            Subject::Https { .. } if !self.has_room_for_site() => {}
             Subject::Https { .. } => self.serves.https_sites.extend([https_site(probe)]),
         }
     }

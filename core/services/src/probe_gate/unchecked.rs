@@ -2,9 +2,10 @@
 
 use super::probe::checks_regressions;
 use super::usual_ports::is_usual_for_https;
-use crate::{CheckCommand, parse_stored};
+use crate::CheckCommand;
 use alloc::vec::Vec;
 use swarm_model::{Protocol, PublishedPort, Serving, StartStatus, StoredSpec};
+use swarm_spec::TaskTemplate;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unchecked {
@@ -44,7 +45,7 @@ impl Unchecked {
 
 /// `None` if the spec leaves it to the image.
 fn declares_check(spec: &StoredSpec) -> Option<bool> {
-    let test = parse_stored(spec).task.container.healthcheck.test;
+    let test = TaskTemplate::parse(&spec.template).unwrap_or_default().container.healthcheck.test;
     (!test.is_empty()).then(|| !CheckCommand::command_of(&test, &[]).is_empty())
 }
 

@@ -63,11 +63,9 @@ impl ProbedContainer {
     async fn guess_https(&self, host: &WorkerContext, port: OpenPort) -> Result<(), KernelError> {
         if port.is_likely_https() {
             let default_site = port.https(None);
-            return tokio::join!(
-                self.follow_clients(host, port),
-                self.try_until_ruled_out(host, &default_site)
-            )
-            .0;
+            let of_default_site = self.try_until_ruled_out(host, &default_site);
+            let (watched, ()) = tokio::join!(self.follow_clients(host, port), of_default_site);
+            return watched;
         }
         if self.sends(port, Response::TlsHandshake).await? {
             self.follow_clients(host, port).await?;

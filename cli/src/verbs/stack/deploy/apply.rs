@@ -5,7 +5,7 @@ use super::check::Validation;
 use super::drive::Driver;
 use super::invocation::{Attempt, Invocation, Stage};
 use super::requests::Requests;
-use super::{ServiceLogins, Shipment, anonymous};
+use super::{ServiceLogins, Shipment, notices};
 use crate::client::Client;
 use crate::error::{CliError, exit};
 use crate::render::gates::last_hook;
@@ -161,7 +161,7 @@ impl Deployment<'_> {
                 swarm_release::progress(&steps, &snapshot.facts()).into_iter().map(Into::into).collect();
             display.show(client, &progress.services).await?;
         }
-        anonymous::print_notices(plan, snapshot, warnings);
+        notices::print(plan, snapshot, warnings);
         self.warn_of_closed_ports(plan, &progress, snapshot);
         Report {
             command: client.command(),

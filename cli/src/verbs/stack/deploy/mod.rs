@@ -12,6 +12,7 @@ mod deployed;
 mod drive;
 mod identity_files;
 mod invocation;
+mod notices;
 mod project_files;
 mod record;
 mod requests;
