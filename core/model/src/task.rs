@@ -7,9 +7,9 @@ use crate::zero::is_zero;
 use crate::{
     DATA_LEVEL, DataStatus, DnsName, EndpointId, HostBinding, MacvlanNetwork, NodeId, PublishedPort,
     RELEASE_RUNS_LEVEL, RegistryLogin, Revision, SAFE_DEFAULTS_LEVEL, SLOTS_LEVEL, SecretOrConfigRef,
-    ServiceId, ServicePort, Serving, SiteName, SlotId, StartStatus, TaskId, UnknownValue,
+    ServiceId, ServicePort, Serving, SlotId, StartStatus, TaskId, UnknownValue,
 };
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -106,14 +106,6 @@ impl Task {
 
     pub fn is_running(&self) -> bool {
         self.status.state == TaskState::Running
-    }
-
-    /// The names that its predecessors have served over TLS, and that it has become ready without.
-    pub fn dropped_hosts(&self) -> BTreeSet<&SiteName> {
-        if !self.is_running() {
-            return BTreeSet::new();
-        }
-        &self.must_serve.https_hosts() - &self.status.start.serves.https_hosts()
     }
 
     /// True if it has been told to stop, and its node has not reported yet that it has.

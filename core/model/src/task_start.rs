@@ -25,6 +25,9 @@ pub struct StartStatus {
     /// The last running container had a health check, perhaps from its image.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub has_health_check: bool,
+    /// Its predecessors have served these over TLS, and it has no certificate for them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub dropped_hosts: BTreeSet<SiteName>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,7 +80,8 @@ impl StartStatus {
         if level < SAFE_DEFAULTS_LEVEL {
             return Self::default();
         }
-        Self { serves: self.serves.bounded(), ..*self }
+        let dropped_hosts = self.dropped_hosts.iter().take(Serving::MAX_ITEMS).cloned().collect();
+        Self { serves: self.serves.bounded(), dropped_hosts, ..*self }
     }
 }
 
@@ -98,10 +102,6 @@ impl Serving {
             http_targets: self.http_targets.iter().take(Serving::MAX_ITEMS).copied().collect(),
             https_sites: self.https_sites.iter().take(Serving::MAX_ITEMS).cloned().collect(),
         }
-    }
-
-    pub(crate) fn https_hosts(&self) -> BTreeSet<&SiteName> {
-        self.https_sites.iter().filter_map(|site| site.host.as_ref()).collect()
     }
 
     pub fn add(&mut self, other: &Self) {

@@ -242,14 +242,13 @@ impl TaskHistory {
         let status = TaskStatus {
             state,
             start: StartStatus {
-                serves: self.probe_gate.serves().clone(),
-                has_health_check: self.probe_gate.has_health_check(),
                 headroom: self.headroom.or(task.status.start.headroom),
                 time_left_s: if is_starting && self.start.announced.0 == message {
                     self.start.announced.1
                 } else {
                     0
                 },
+                ..self.probe_gate.findings()
             },
             message: if state == TaskState::Complete { String::new() } else { message },
             container: container.map(|container| container.id.clone()).unwrap_or_default(),

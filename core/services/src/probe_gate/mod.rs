@@ -16,12 +16,13 @@ pub use unchecked::Unchecked;
 pub use web_ports::OpenPort;
 
 use crate::start_wait::{START_LIMIT, StartWait};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use core::time::Duration;
 use evidence::{CANNOT_PROBE_LIMIT, Evidence};
 use probe::Subject;
-use swarm_model::{AssignedTask, HttpsSite, Serving, TaskState};
+use swarm_model::{AssignedTask, HttpsSite, Serving, SiteName, StartStatus, TaskState};
 
 const MAX_DOUBLINGS: u32 = 8;
 /// A rollout keeps the old tasks this long by default.
@@ -35,6 +36,7 @@ pub struct ProbeGate {
     waiting: Option<Waiting>,
     serves: Serving,
     has_health_check: bool,
+    dropped_hosts: BTreeSet<SiteName>,
     trial: Trial,
 }
 
@@ -117,12 +119,14 @@ impl ProbeGate {
         has_relapsed
     }
 
-    pub(crate) fn serves(&self) -> &Serving {
-        &self.serves
-    }
-
-    pub(crate) fn has_health_check(&self) -> bool {
-        self.has_health_check
+    /// The gate's part of the task's status.
+    pub(crate) fn findings(&self) -> StartStatus {
+        StartStatus {
+            serves: self.serves.clone(),
+            has_health_check: self.has_health_check,
+            dropped_hosts: self.dropped_hosts.clone(),
+            ..StartStatus::default()
+        }
     }
 
     pub fn has_room_for_site(&self) -> bool {
@@ -152,6 +156,7 @@ impl ProbeGate {
     }
 
     pub fn note_served(&mut self, probe: &Probe) {
+        self.dropped_hosts.retain(|host| probe.tls_host() != Some(host));
         match &probe.subject {
             Subject::Route { name, .. } => self.serves.routes.extend([name.clone()]),
             Subject::Port(port) => self.serves.ports.extend([*port]),
@@ -176,6 +181,10 @@ impl ProbeGate {
             }
             (Subject::Route { .. }, _) => false,
         }
+    }
+
+    pub fn note_tolerated(&mut self, probe: &Probe, failure: ProbeFailure) {
+        self.dropped_hosts.extend(probe.tls_host().filter(|_| failure == ProbeFailure::UnknownHost).cloned());
     }
 
     /// True if the last container waits only because it does less than its predecessors. Its other pages and ports may work.

@@ -302,6 +302,11 @@ fn site_behind_tls_follows_its_published_port_and_may_be_removed() {
     assert_eq!((probe.address.port(), probe.tls_host().unwrap().as_str()), (8443, "a.test"));
     let failures = [ProbeFailure::ServerError(502), ProbeFailure::Closed, ProbeFailure::UnknownHost];
     assert_eq!(failures.map(|failure| ProbeGate::default().tolerates(&probe, failure)), [false, false, true]);
+    let mut gate = ProbeGate::default();
+    gate.note_tolerated(&probe, ProbeFailure::UnknownHost);
+    assert!(gate.findings().dropped_hosts.iter().eq(probe.tls_host()));
+    gate.note_served(&probe);
+    assert!(gate.findings().dropped_hosts.is_empty());
 }
 
 #[test]

@@ -55,7 +55,6 @@ pub fn to_message(state: &State, task: &Task, waits: &BTreeMap<TaskId, Waiting>)
         is_canary: Some(state.service(&task.service).is_some_and(|service| service.is_current_canary(task))),
         awaits_daemon: wait.is_some_and(|wait| wait.cause == WaitCause::Daemon),
         unsuitable_nodes: None,
-        dropped_hosts: task.dropped_hosts().into_iter().map(ToString::to_string).collect(),
     }
 }
 
