@@ -16,7 +16,8 @@ pub fn why_site_stops(state: &State, service: &Service, spec: &StoredSpec, now_m
     let mut running = view.wanted.iter().flat_map(SlotView::live).filter(|task| task.is_running());
     let old = running.next().filter(|_| running.next().is_none() && view.wanted.len() == 1)?;
     let has_one_task = matches!(spec.mode, ServiceMode::Replicated { replicas: 1 } | ServiceMode::Global);
-    if !spec.is_site() || !has_one_task {
+    let has_public_host_port = spec.host_ports().any(|port| port.ip.is_none_or(|ip| !ip.is_loopback()));
+    if !(spec.is_site() || has_public_host_port) || !has_one_task {
         return None;
     }
     let is_default = leaves_it_to_defaults(spec, UpdateSettings::of(spec));
@@ -30,6 +31,8 @@ pub fn why_site_stops(state: &State, service: &Service, spec: &StoredSpec, now_m
         Some(format!("two tasks must not use {} at once", data_of(old, spec)))
     } else if !is_default && spec.update.order == UpdateOrder::StopFirst {
         Some("its update_config does not have the order start-first".into())
+    } else if is_default && !spec.is_site() {
+        Some("its ports are in host mode".into())
     } else {
         lack_of_room(&view, old, spec)
     }

@@ -225,6 +225,8 @@ fn gap_of_a_single_task_is_predicted_with_its_reason() {
     };
     assert_eq!([reason(core::slice::from_ref(&one)), reason(&[bind_mount()])], ["", ""]);
     assert_eq!(reason(&[one.clone(), bind_mount()]), "two tasks must not use the bind mount /srv at once");
+    let in_host_mode = json!([{ "TargetPort": 443, "PublishedPort": 443, "PublishMode": "host" }]);
+    assert_eq!(reason(&[one.clone(), ("/EndpointSpec/Ports", in_host_mode)]), "its ports are in host mode");
     let pinned =
         ("/TaskTemplate/Placement", json!({ "Constraints": ["node.hostname==h1"], "MaxReplicas": 1 }));
     assert!(reason(&[one, pinned]).contains("max_replicas_per_node"));
