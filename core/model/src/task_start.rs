@@ -25,7 +25,7 @@ pub struct StartStatus {
     /// The last running container had a health check, perhaps from its image.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub has_health_check: bool,
-    /// Its predecessors have served these over TLS, and it has no certificate for them.
+    /// The task has no certificate for these host names, which its predecessors served over TLS.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub dropped_hosts: BTreeSet<SiteName>,
 }

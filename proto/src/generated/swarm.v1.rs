@@ -4417,7 +4417,7 @@ pub struct TaskStatus {
     /// the last running container had one, perhaps from its image
     #[prost(bool, tag = "21")]
     pub has_health_check: bool,
-    /// its predecessors have served these over TLS, and it has no certificate for them
+    /// the task has no certificate for these host names, which its predecessors served over TLS
     #[prost(string, repeated, tag = "22")]
     pub dropped_hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// the task waits for it; since feature level 11
