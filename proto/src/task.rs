@@ -115,7 +115,6 @@ impl From<&model::TaskStatus> for v1::TaskStatus {
                 .map(|model::Headroom { free_bytes, task_bytes }| v1::Headroom { free_bytes, task_bytes }),
             time_left_s: status.start.time_left_s,
             has_health_check: status.start.has_health_check,
-            dropped_hosts: status.start.dropped_hosts.iter().map(ToString::to_string).collect(),
             volume_notices: status.data.notices.iter().map(Into::into).collect(),
             missing_data: status.data.missing.clone().map(|missing| match missing {
                 model::MissingData::Volume(name) => MissingData::MissingVolume(name),
@@ -156,7 +155,6 @@ impl From<v1::TaskStatus> for model::TaskStatus {
                 }),
                 time_left_s: status.time_left_s,
                 has_health_check: status.has_health_check,
-                dropped_hosts: status.dropped_hosts.iter().filter_map(|host| host.parse().ok()).collect(),
             },
         }
     }

@@ -25,9 +25,6 @@ pub struct StartStatus {
     /// The last running container had a health check, perhaps from its image.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub has_health_check: bool,
-    /// The task has no certificate for these host names, which its predecessors served over TLS.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub dropped_hosts: BTreeSet<SiteName>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,8 +77,7 @@ impl StartStatus {
         if level < SAFE_DEFAULTS_LEVEL {
             return Self::default();
         }
-        let dropped_hosts = self.dropped_hosts.iter().take(Serving::MAX_ITEMS).cloned().collect();
-        Self { serves: self.serves.bounded(), dropped_hosts, ..*self }
+        Self { serves: self.serves.bounded(), ..*self }
     }
 }
 

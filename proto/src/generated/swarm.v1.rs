@@ -4405,7 +4405,7 @@ pub struct TaskStatus {
     /// that container has exited, and nothing was written to `anonymous_volumes`
     #[prost(bool, tag = "17")]
     pub has_only_image_files: bool,
-    /// this field and the next four since feature level 13
+    /// this field and the next three since feature level 13
     #[prost(message, optional, tag = "18")]
     pub serves: ::core::option::Option<Serving>,
     /// of the node, when a held task got its image
@@ -4417,9 +4417,6 @@ pub struct TaskStatus {
     /// the last running container had one, perhaps from its image
     #[prost(bool, tag = "21")]
     pub has_health_check: bool,
-    /// the task has no certificate for these host names, which its predecessors served over TLS
-    #[prost(string, repeated, tag = "22")]
-    pub dropped_hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// the task waits for it; since feature level 11
     #[prost(oneof = "task_status::MissingData", tags = "13, 14")]
     pub missing_data: ::core::option::Option<task_status::MissingData>,

@@ -69,13 +69,13 @@ mod slow {
             })
         }
 
-        fn ensure_version_1_stays(&self, waits_for: &str) -> Result<()> {
+        fn ensure_version_stays(&self, version: u32, waits_for: &[&str]) -> Result<()> {
             eventually("the new task waits", || {
                 let tasks = self.shop.ctl("service ps --no-trunc shop_web")?.ok()?;
-                ensure_contains(&tasks, &[waits_for, "status 502"])
+                ensure_contains(&tasks, waits_for)
             })?;
             for _ in 0..10 {
-                ensure!(self.visit()?.trim() == "1");
+                ensure!(self.visit()?.trim() == version.to_string());
             }
             Ok(())
         }
@@ -88,7 +88,7 @@ mod slow {
             nginx.deploy(1, "shop.test", 200, "")?;
             let plan = nginx.deploy(2, "shop.test", 502, "--detach")?;
             ensure!(!plan.contains(WARNING), "{plan}");
-            nginx.ensure_version_1_stays("HTTPS on port 443")
+            nginx.ensure_version_stays(1, &["HTTPS on port 443", "status 502"])
         });
     }
 
@@ -99,21 +99,21 @@ mod slow {
             nginx.deploy(1, "shop.test", 200, "")?;
             nginx.wait_for_probe_over_tls()?;
             nginx.deploy(2, "shop.test", 502, "--detach")?;
-            nginx.ensure_version_1_stays("HTTPS for shop.test")
+            nginx.ensure_version_stays(1, &["HTTPS for shop.test", "status 502"])
         });
     }
 
     #[test]
-    fn deploy_warns_until_it_knows_a_host_name_and_lets_that_be_removed() {
+    fn deploy_warns_until_it_knows_a_host_name_and_then_keeps_that() {
         scenario(Setup::hosts(1), |w| {
             let nginx = Nginx::install(Shop::form(w)?, 443, NEEDS_NAME)?;
             nginx.deploy(1, "shop.test", 200, "")?;
             let blind = nginx.deploy(2, "shop.test", 200, "")?;
             ensure_contains(&blind, &[WARNING, "port 443", "health check"])?;
             nginx.wait_for_probe_over_tls()?;
-            let renamed = nginx.deploy(3, "other.test", 200, "")?;
+            let renamed = nginx.deploy(3, "typo.test", 200, "--detach")?;
             ensure!(!renamed.contains(WARNING), "{renamed}");
-            ensure_contains(&renamed, &["no certificate for shop.test"])
+            nginx.ensure_version_stays(2, &["HTTPS for shop.test", "no certificate"])
         });
     }
 }

@@ -27,7 +27,9 @@ impl Evidence {
     /// How long it must last until the container has failed.
     pub(super) fn limit(&self) -> Duration {
         match self.failure {
-            ProbeFailure::OtherProtocol | ProbeFailure::UnknownHost => Duration::from_secs(15),
+            ProbeFailure::OtherProtocol => Duration::from_secs(15),
+            // A proxy may have to order the certificate.
+            ProbeFailure::UnknownHost => Duration::from_secs(60),
             ProbeFailure::CannotProbe => CANNOT_PROBE_LIMIT * 2,
             // An entrypoint may run a temporary server on localhost.
             ProbeFailure::OtherAddress(_) | ProbeFailure::Closed => Duration::from_secs(60),
@@ -104,7 +106,12 @@ impl Evidence {
         match (self.failure, &self.probe.subject) {
             (ProbeFailure::OtherAddress(_), _) => "listen on 0.0.0.0".into(),
             (ProbeFailure::CannotProbe, _) => "add a health check, which then replaces the probe".into(),
-            (ProbeFailure::ServerError(_) | ProbeFailure::UnknownHost, _)
+            // The challenge of the CA goes to the old task.
+            (ProbeFailure::UnknownHost, _) => format!(
+                "correct its configuration; if the site was removed, or the program orders its certificates again for lack of a volume, \
+                 set the service label {REGRESSION_CHECK_LABEL}=false"
+            ),
+            (ProbeFailure::ServerError(_), _)
             | (_, Subject::Port(_) | Subject::AnyPort | Subject::Http { .. } | Subject::Https { .. }) => {
                 format!(
                     "fix the program, {OR_WAIT}; if this is intended, set the service label {REGRESSION_CHECK_LABEL}=false"

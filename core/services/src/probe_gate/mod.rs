@@ -16,13 +16,12 @@ pub use unchecked::Unchecked;
 pub use web_ports::OpenPort;
 
 use crate::start_wait::{START_LIMIT, StartWait};
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use core::time::Duration;
 use evidence::{CANNOT_PROBE_LIMIT, Evidence};
 use probe::Subject;
-use swarm_model::{AssignedTask, HttpsSite, Serving, SiteName, StartStatus, TaskState};
+use swarm_model::{AssignedTask, HttpsSite, Serving, StartStatus, TaskState};
 
 const MAX_DOUBLINGS: u32 = 8;
 /// A rollout keeps the old tasks this long by default.
@@ -36,7 +35,6 @@ pub struct ProbeGate {
     waiting: Option<Waiting>,
     serves: Serving,
     has_health_check: bool,
-    dropped_hosts: BTreeSet<SiteName>,
     trial: Trial,
 }
 
@@ -124,7 +122,6 @@ impl ProbeGate {
         StartStatus {
             serves: self.serves.clone(),
             has_health_check: self.has_health_check,
-            dropped_hosts: self.dropped_hosts.clone(),
             ..StartStatus::default()
         }
     }
@@ -156,7 +153,6 @@ impl ProbeGate {
     }
 
     pub fn note_served(&mut self, probe: &Probe) {
-        self.dropped_hosts.retain(|host| probe.tls_host() != Some(host));
         match &probe.subject {
             Subject::Route { name, .. } => self.serves.routes.extend([name.clone()]),
             Subject::Port(port) => self.serves.ports.extend([*port]),
@@ -172,8 +168,6 @@ impl ProbeGate {
     pub fn tolerates(&self, probe: &Probe, failure: ProbeFailure) -> bool {
         match (&probe.subject, failure) {
             (Subject::Port(_) | Subject::AnyPort, _) => !probe.is_strict,
-            // Like a route, a site may be removed. And a proxy that orders its own certificates needs the traffic to get them.
-            (Subject::Https { .. }, ProbeFailure::UnknownHost) => true,
             // The version has worked, so a later container is not to blame.
             (Subject::Http { .. } | Subject::Https { .. }, _)
             | (Subject::Route { .. }, ProbeFailure::ServerError(_)) => {
@@ -181,10 +175,6 @@ impl ProbeGate {
             }
             (Subject::Route { .. }, _) => false,
         }
-    }
-
-    pub fn note_tolerated(&mut self, probe: &Probe, failure: ProbeFailure) {
-        self.dropped_hosts.extend(probe.tls_host().filter(|_| failure == ProbeFailure::UnknownHost).cloned());
     }
 
     /// True if the last container waits only because it does less than its predecessors. Its other pages and ports may work.

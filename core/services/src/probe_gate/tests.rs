@@ -291,7 +291,7 @@ fn published_number_that_a_task_will_take_over_is_no_container_port() {
 }
 
 #[test]
-fn site_behind_tls_follows_its_published_port_and_may_be_removed() {
+fn site_behind_tls_follows_its_published_port_and_has_to_stay() {
     let port = |published, target| PublishedPort { protocol: Protocol::Tcp, published, target };
     let mut task = crate::testing::task("{}");
     task.must_serve.ports = [port(80, 80), port(443, 443)].into();
@@ -301,12 +301,7 @@ fn site_behind_tls_follows_its_published_port_and_may_be_removed() {
     let probe = duties(port(443, 8443)).remove(0);
     assert_eq!((probe.address.port(), probe.tls_host().unwrap().as_str()), (8443, "a.test"));
     let failures = [ProbeFailure::ServerError(502), ProbeFailure::Closed, ProbeFailure::UnknownHost];
-    assert_eq!(failures.map(|failure| ProbeGate::default().tolerates(&probe, failure)), [false, false, true]);
-    let mut gate = ProbeGate::default();
-    gate.note_tolerated(&probe, ProbeFailure::UnknownHost);
-    assert!(gate.findings().dropped_hosts.iter().eq(probe.tls_host()));
-    gate.note_served(&probe);
-    assert!(gate.findings().dropped_hosts.is_empty());
+    assert_eq!(failures.map(|failure| ProbeGate::default().tolerates(&probe, failure)), [false; 3]);
 }
 
 #[test]

@@ -96,7 +96,6 @@ impl ProbedContainer {
                 if with_gate(host, self.task, |gate| {
                     gate.has_passed(&self.id) || gate.tolerates(probe, failure)
                 }) {
-                    with_gate(host, self.task, |gate| gate.note_tolerated(probe, failure));
                     break;
                 }
                 if with_gate(host, self.task, |gate| gate.note_failure(&self.id, probe, failure, board.now()))

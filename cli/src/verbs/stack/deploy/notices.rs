@@ -24,12 +24,6 @@ pub fn print(plan: &Plan, snapshot: &Snapshot, printed: &BTreeSet<String>) {
         for task in own {
             let host = snapshot.nodes.hostname(&task.node);
             warnings.extend(of_volumes(task).map(|notice| notice.describe(&task.service_name, &host)));
-            for name in task.status.iter().flat_map(|status| &status.dropped_hosts) {
-                let service = step.object();
-                warnings.insert(format!(
-                    "{service}: it has no certificate for {name}, which the previous version served"
-                ));
-            }
         }
     }
     print_warnings(&Vec::from_iter(warnings));
