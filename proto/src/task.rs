@@ -115,6 +115,7 @@ impl From<&model::TaskStatus> for v1::TaskStatus {
                 .map(|model::Headroom { free_bytes, task_bytes }| v1::Headroom { free_bytes, task_bytes }),
             time_left_s: status.start.time_left_s,
             has_health_check: status.start.has_health_check,
+            recheck: status.start.recheck.as_ref().map(Into::into),
             volume_notices: status.data.notices.iter().map(Into::into).collect(),
             missing_data: status.data.missing.clone().map(|missing| match missing {
                 model::MissingData::Volume(name) => MissingData::MissingVolume(name),
@@ -155,8 +156,33 @@ impl From<v1::TaskStatus> for model::TaskStatus {
                 }),
                 time_left_s: status.time_left_s,
                 has_health_check: status.has_health_check,
+                recheck: status.recheck.map(Into::into),
             },
         }
+    }
+}
+
+impl From<&model::Recheck> for v1::Recheck {
+    fn from(recheck: &model::Recheck) -> Self {
+        Self { failures: recheck.failures.iter().map(Into::into).collect() }
+    }
+}
+
+impl From<v1::Recheck> for model::Recheck {
+    fn from(recheck: v1::Recheck) -> Self {
+        Self { failures: recheck.failures.into_iter().map(Into::into).collect() }
+    }
+}
+
+impl From<&model::SiteFailure> for v1::SiteFailure {
+    fn from(failure: &model::SiteFailure) -> Self {
+        Self { page: failure.page.clone(), status: failure.status.unwrap_or_default().into() }
+    }
+}
+
+impl From<v1::SiteFailure> for model::SiteFailure {
+    fn from(v1::SiteFailure { page, status }: v1::SiteFailure) -> Self {
+        Self { page, status: u16::try_from(status).ok().filter(|status| *status > 0) }
     }
 }
 
@@ -354,6 +380,7 @@ impl From<&model::AssignedTask> for v1::AssignedTask {
             is_probed: task.is_probed,
             has_safe_defaults: task.has_safe_defaults,
             must_serve: serving_message(&task.must_serve),
+            is_rechecked: task.is_rechecked,
         }
     }
 }
@@ -391,6 +418,7 @@ impl TryFrom<v1::AssignedTask> for model::AssignedTask {
             is_probed: task.is_probed,
             has_safe_defaults: task.has_safe_defaults,
             must_serve: task.must_serve.unwrap_or_default().into(),
+            is_rechecked: task.is_rechecked,
         })
     }
 }

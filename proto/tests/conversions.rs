@@ -126,7 +126,8 @@ prop_compose! {
             files, template: template.into(), login, is_held, earlier_attempts, checked_volumes: vec!["data".into()],
             expected_volumes: vec!["db".into()],
             is_probed: true,
-            macvlans: vec![MacvlanNetwork { id: Id::from_random([1; 16]), name: "lan".parse().unwrap(), config_from: "lan.config".into() }], has_safe_defaults: false, must_serve: Default::default(),}
+            macvlans: vec![MacvlanNetwork { id: Id::from_random([1; 16]), name: "lan".parse().unwrap(), config_from: "lan.config".into() }], has_safe_defaults: false, must_serve: Default::default(),
+            is_rechecked: true,}
     }
 }
 prop_compose! {

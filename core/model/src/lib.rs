@@ -237,7 +237,9 @@ pub use task::{
     Task, TaskState, TaskStatus,
 };
 pub use task_data::{AnonymousVolume, DataStatus, MissingData, VolumeNotice, VolumeNoticeKind};
-pub use task_start::{Headroom, HttpsSite, REGRESSION_CHECK_LABEL, Serving, StartStatus};
+pub use task_start::{
+    Headroom, HttpsSite, REGRESSION_CHECK_LABEL, Recheck, Serving, SiteFailure, StartStatus,
+};
 pub use time::rfc3339;
 pub use token_bucket::{TokenBucket, TokenRate};
 pub use volume::{Volume, volume_name};

@@ -94,9 +94,12 @@ pub struct Task {
     /// What its predecessors have served. It is not ready before it serves that too.
     #[serde(default, skip_serializing_if = "Serving::is_empty")]
     pub must_serve: Serving,
-    /// True while a new version is watched, and this task gets connections only if no task of that version can take them.
+    /// True while a new version is watched, and this task gets connections only if no task of the other version can take them.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_fallback: bool,
+    /// True while a service behind this site is updated. Its node then repeats its probes, and reports [`StartStatus::recheck`].
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_rechecked: bool,
 }
 
 impl Task {
@@ -410,6 +413,9 @@ pub struct AssignedTask {
     /// As in [`Task`].
     #[serde(default, skip_serializing_if = "Serving::is_empty")]
     pub must_serve: Serving,
+    /// As in [`Task`].
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_rechecked: bool,
 }
 
 #[cfg(test)]

@@ -5,6 +5,8 @@ use crate::zero::is_zero;
 use crate::{PublishedPort, SAFE_DEFAULTS_LEVEL, SiteName};
 use alloc::collections::BTreeSet;
 use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// With this service label set to false, a new task need not serve what its predecessors have served.
@@ -25,6 +27,24 @@ pub struct StartStatus {
     /// The last running container had a health check, perhaps from its image.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub has_health_check: bool,
+    /// Only while [`crate::Task::is_rechecked`], and once the node knows what works.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recheck: Option<Recheck>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recheck {
+    /// The pages that have worked since the recheck began, and no longer do.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failures: Vec<SiteFailure>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SiteFailure {
+    /// What the node has asked for, such as `shop.example.com` or `port 8080`.
+    pub page: String,
+    /// `None` without a response.
+    pub status: Option<u16>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,7 +97,23 @@ impl StartStatus {
         if level < SAFE_DEFAULTS_LEVEL {
             return Self::default();
         }
-        Self { serves: self.serves.bounded(), ..*self }
+        Self { serves: self.serves.bounded(), recheck: self.recheck.as_ref().map(Recheck::bounded), ..*self }
+    }
+}
+
+impl Recheck {
+    fn bounded(&self) -> Self {
+        let bounded = |failure: &SiteFailure| SiteFailure { page: one_line(&failure.page), ..*failure };
+        Self { failures: self.failures.iter().take(Serving::MAX_ITEMS).map(bounded).collect() }
+    }
+}
+
+impl fmt::Display for SiteFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.status {
+            Some(status) => write!(f, "{} responds with status {status}", self.page),
+            None => write!(f, "{} does not respond", self.page),
+        }
     }
 }
 
@@ -87,6 +123,14 @@ impl Serving {
 
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// True if some request has got a status below 500.
+    pub fn has_responded(&self) -> bool {
+        !self.routes.is_empty()
+            || !self.http_ports.is_empty()
+            || !self.http_targets.is_empty()
+            || !self.https_sites.is_empty()
     }
 
     pub fn bounded(&self) -> Self {

@@ -64,7 +64,8 @@ fn without_slots(view: &ServiceView<'_>, changes: Vec<TaskChange>) -> Vec<Comman
             TaskChange::Release { .. }
             | TaskChange::Adopt(_)
             | TaskChange::CancelMove(_)
-            | TaskChange::SetFallback(..) => {}
+            | TaskChange::SetFallback(..)
+            | TaskChange::SetRechecked(..) => {}
         }
     }
     let stop = stop.chunks(MAX_TASKS_PER_COMMAND).map(|tasks| Command::StopTasks(tasks.to_vec()));

@@ -11,7 +11,8 @@
 //! 3. `pass` visits the slots, and `replace` decides the next step for each. Updates, drains and failing nodes all take this path, within
 //!    one `budget`. The `strategy` of a rollout may be to replace all tasks `side_by_side`. `place` and `choose` find the nodes. `drain_order` stops the tasks that get none.
 //! 4. `hook`: whether a `pre_start` step begins or has ended.
-//! 5. `rollout`: whether the current version is stable or has failed, from the `status` of each slot.
+//! 5. `rollout`: whether the current version is stable or has failed, from the `status` of each slot. A backend also has to pass
+//!    its `site_trial`, for which the sites in front of it get `rechecks`.
 //!
 //! A scheduled job has `runs` instead of rollouts. `rebalance` chooses tasks for `replace` to move. `certificates` decides when to
 //! order the certificates of sites, and `image_cleanup` when to remove unused images. `release` has `swarm_release` decide for the leader.
@@ -54,6 +55,7 @@ mod pass;
 mod place;
 mod prerequisites;
 mod rebalance;
+mod rechecks;
 mod rehearsal;
 mod release;
 mod replace;
@@ -63,6 +65,7 @@ mod room;
 mod runs;
 mod side_by_side;
 mod site_gap;
+mod site_trial;
 mod slot_version;
 mod slots;
 mod status;
@@ -97,6 +100,7 @@ pub use obstacle::{Prospect, UnsuitableNodes, WaitCause, Waiting, mismatch, unav
 pub use open_requests::{BusyTasks, OpenRequests, RequestPoll};
 use pass::Pass;
 pub use rebalance::{TaskMove, Unmovable, rebalance};
+pub use rechecks::{broken_site, has_witness};
 pub use release::{Admit, plan_release, stack_facts, step_rejected};
 pub use revival::revival;
 pub use runs::{job_result, next_run_ms};
@@ -111,6 +115,8 @@ pub use waiting::{next_run_obstacle, waiting};
 
 /// No event tells a migration that another service has become stable.
 const PREREQUISITE_POLL_MS: u64 = 500;
+/// Nor does one tell a site that the update behind it has ended.
+const RECHECK_POLL_MS: u64 = 1_000;
 
 /// Returns the next step. `timers` belongs to this service and lives as long as the leadership. `random` returns the bytes for an id.
 pub fn plan(
@@ -137,8 +143,12 @@ pub fn plan(
     steps.changes.extend(last_stops.changes);
     let lost_in_ms = view.lost_in_ms(&steps.waiting);
     let awaits_others = !steps.waiting.is_empty() || service.awaits_hook();
-    let recheck_ms =
+    let prerequisites_in_ms =
         (awaits_others && !service.gates.prerequisites.is_empty()).then_some(PREREQUISITE_POLL_MS);
+    let ended_rechecks = rechecks::end_rechecks(state, service);
+    let rechecks_in_ms = ended_rechecks.is_none().then_some(RECHECK_POLL_MS);
+    steps.changes.extend(ended_rechecks.unwrap_or_default());
+    steps.changes.extend_from_slice(&timers.site_findings().changes);
     let mut commands = commands::from_decisions(&view, steps.changes, judgment.verdict);
     commands.extend(hook.command);
     Plan {
@@ -148,7 +158,9 @@ pub fn plan(
             judgment.due_in_ms,
             last_stops.due_in_ms,
             lost_in_ms,
-            recheck_ms,
+            prerequisites_in_ms,
+            rechecks_in_ms,
+            timers.site_findings().due_in_ms,
         ]
         .into_iter()
         .flatten()

@@ -59,9 +59,9 @@ impl<'t> Pace<'t> {
         left_ms == 0
     }
 
-    /// True if the task has run, and been healthy, for `monitor`.
+    /// True if the task has run, and been healthy, for `monitor`, and no site speaks against its version.
     pub fn is_stable(&mut self, task: &Task) -> bool {
-        task.was_good || self.has_run_for_monitor(task)
+        (task.was_good || self.has_run_for_monitor(task)) && !self.timers.site_findings().is_unproven
     }
 
     /// Like `is_stable`, but only the task's current container counts.
@@ -71,8 +71,9 @@ impl<'t> Pace<'t> {
 
     /// True if a task that has paused the last rollout has run well since.
     pub fn has_recovered(&mut self, task: &Task) -> bool {
-        has_finished_periodic_run(task)
-            || self.has_run_for(task, u64::try_from(RESET_FAILURES_AFTER.as_millis()).unwrap_or(u64::MAX))
+        let duration_ms = u64::try_from(RESET_FAILURES_AFTER.as_millis()).unwrap_or(u64::MAX);
+        (has_finished_periodic_run(task) || self.has_run_for(task, duration_ms))
+            && !self.timers.site_findings().is_unproven
     }
 
     /// True if a drain or a rebalance may begin the next replacement while one starts beside its predecessor. That gives up no task, and a

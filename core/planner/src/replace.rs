@@ -20,6 +20,7 @@ use crate::place::Placer;
 use crate::prerequisites::check_prerequisites;
 use crate::rebalance::FailingNodes;
 use crate::side_by_side::{Fit, SideBySide, is_any_on_trial, is_only_running, is_room_borrowed, may_any_fit};
+use crate::site_trial::SiteFindings;
 use crate::slots::ServiceView;
 use crate::steps::Steps;
 use crate::target::Target;
@@ -47,6 +48,7 @@ pub struct Replacer<'v, 'a> {
     is_any_stopping: bool,
     side_by_side: SideBySide<'a>,
     memory: &'v MemoryReports,
+    sites: &'v SiteFindings,
 }
 
 impl<'v, 'a> Replacer<'v, 'a> {
@@ -57,6 +59,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
             budget: Budget::new(if view.service.spec.mode.is_job() { 0 } else { pace.rules.parallelism }),
             side_by_side: SideBySide::new(timers.memory.task_bytes),
             memory: &timers.memory,
+            sites: timers.site_findings(),
             pace,
             placer,
             steps: Steps::default(),
@@ -203,7 +206,8 @@ impl<'v, 'a> Replacer<'v, 'a> {
 
     /// Call this after all slots have been visited. It also ends the fallbacks of a rollout that has failed.
     pub fn finish_side_by_side(&mut self, kept: &[&'a Task]) {
-        let changes = core::mem::take(&mut self.side_by_side).finish(self.view, kept);
+        let changes =
+            core::mem::take(&mut self.side_by_side).finish(self.view, kept, self.sites.is_withdrawn);
         self.steps.changes.extend(changes);
     }
 
@@ -428,6 +432,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
 
     fn is_prepared(&self, held: &Task) -> bool {
         held.status.is_prepared
+            && !self.sites.awaits_baseline
             && self.view.state.node(&held.node).is_some_and(|node| unavailability(node).is_none())
     }
 

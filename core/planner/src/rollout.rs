@@ -85,6 +85,9 @@ pub fn judge(view: &ServiceView<'_>, steps: &Steps<'_>, timers: &mut Timers) -> 
     if tally.failed > accepted_failures && rules.on_failure != FailureAction::Continue {
         return fail(view, RolloutCause::TaskFailed, first_failure(view));
     }
+    if let Some(reason) = &timers.site_findings().failure {
+        return fail(view, RolloutCause::TaskFailed, reason.clone());
+    }
     if has_lost_last_task(view) && rolls_back(view) && Strategy::of(view.state, service).is_side_by_side {
         let reason = "the loss of the last running task's node before a new task was ready";
         return fail(view, RolloutCause::NoProgress, reason.into());

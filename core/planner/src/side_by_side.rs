@@ -68,12 +68,17 @@ impl<'a> SideBySide<'a> {
     }
 
     /// Call this after all slots have been visited. `kept`: the tasks that the update scales away once it has succeeded.
-    pub fn finish(self, view: &ServiceView<'a>, kept: &[&'a Task]) -> Vec<TaskChange> {
+    /// `is_withdrawn`: the new tasks are the fallback instead.
+    pub fn finish(self, view: &ServiceView<'a>, kept: &[&'a Task], is_withdrawn: bool) -> Vec<TaskChange> {
         let is_settled = !self.is_any_starting && !self.is_any_watched;
         let stopped = BTreeSet::from_iter(self.dispensable.iter().filter(|_| is_settled).map(|task| task.id));
-        let has_switched = !self.is_any_starting && !self.relieved.is_empty();
+        let has_switched = !is_withdrawn && !self.is_any_starting && !self.relieved.is_empty();
         let tasks = view.wanted.iter().flat_map(SlotView::live).filter(|task| !stopped.contains(&task.id));
-        let wanted = tasks.map(|task| (task, has_switched && self.relieved.contains(&task.id)));
+        let is_new = |task: &Task| task.version == view.service.version && task.is_running();
+        let is_behind = |task: &Task| {
+            (has_switched && self.relieved.contains(&task.id)) || (is_withdrawn && is_new(task))
+        };
+        let wanted = tasks.map(|task| (task, is_behind(task)));
         let surplus = kept.iter().map(|task| (*task, has_switched));
         let changed = wanted.chain(surplus).filter(|(task, is_fallback)| task.is_fallback != *is_fallback);
         let fallbacks = changed.map(|(task, is_fallback)| TaskChange::SetFallback(task.id, is_fallback));

@@ -22,6 +22,7 @@ mod rebalancing;
 mod schedules;
 mod short_programs;
 mod side_by_side;
+mod site_trials;
 mod slots;
 mod updates;
 mod upgrade;

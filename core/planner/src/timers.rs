@@ -4,6 +4,7 @@
 //! steady clock, and uses a recorded time only for a task that was running before it first looked.
 
 use crate::memory::MemoryReports;
+use crate::site_trial::{SiteFindings, SiteTrial};
 use crate::slots::ServiceView;
 use alloc::collections::BTreeMap;
 use swarm_model::{JobRun, Revision, Task, TaskId};
@@ -33,6 +34,7 @@ pub struct Timers {
     /// Since when the open run has been waiting only for lost nodes.
     lost_since_ms: Option<u64>,
     pub(crate) memory: MemoryReports,
+    site_trial: SiteTrial,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -81,6 +83,7 @@ impl Timers {
         for seen in timers.tasks.values_mut() {
             seen.own_watch_ms = 0;
         }
+        timers.site_trial = SiteTrial::default();
         timers
     }
 
@@ -113,6 +116,11 @@ impl Timers {
         self.tasks = slots.flat_map(|slot| slot.live()).map(see).collect();
         self.steady_ms = now.steady_ms;
         self.memory.observe(view);
+        self.site_trial.observe(view, now.steady_ms);
+    }
+
+    pub(crate) fn site_findings(&self) -> &SiteFindings {
+        &self.site_trial.findings
     }
 
     fn has_changed(&self, task: &Task) -> bool {

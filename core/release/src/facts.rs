@@ -52,6 +52,8 @@ pub struct ServiceFacts {
     pub is_promotable: bool,
     /// Why the scheduler cannot place or start a task.
     pub obstacle: Option<String>,
+    /// Says how a site has stopped working during the service's update.
+    pub site_failure: Option<String>,
     /// The obstacle is a node without its daemon. The rollout outlasts that, so the release has to as well.
     pub awaits_daemon: bool,
     pub has_volumes: bool,

@@ -239,7 +239,8 @@ fn starting(service: &ServiceFacts) -> Work {
     let starting =
         || service.current().map(|task| &task.status).filter(|status| status.state == TaskState::Starting);
     let delayed = starting().find(|status| !status.message.is_empty());
-    let reason = delayed.map(|status| status.without_details().message).or_else(|| service.obstacle.clone());
+    let other_reason = || service.obstacle.clone().or_else(|| service.site_failure.clone());
+    let reason = delayed.map(|status| status.without_details().message).or_else(other_reason);
     let text = reason.map_or_else(|| counts(service), |reason| format!("{}: {reason}", counts(service)));
     let details = delayed.map(TaskStatus::details).unwrap_or_default();
     let has_image =

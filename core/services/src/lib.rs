@@ -95,7 +95,9 @@ pub use ownership::{
     free_container_name, previous_container_name, role_by_name,
 };
 pub use plain_restart::may_skip_hook;
-pub use probe_gate::{GateCheck, OpenPort, Probe, ProbeFailure, ProbeGate, Unchecked, is_gated};
+pub use probe_gate::{
+    GateCheck, OpenPort, Probe, ProbeFailure, ProbeGate, Rechecks, Unchecked, checks_regressions, is_gated,
+};
 pub use redact::{SpecView, document_without_labels, is_stack_label, template_without_labels};
 pub use replica_volumes::{
     SharedWrites, check_replica_writes, replica_volume_warning, unconfirmed_shared_writes,

@@ -29,5 +29,6 @@ pub fn task(template: &str) -> AssignedTask {
         macvlans: Vec::new(),
         has_safe_defaults: false,
         must_serve: Default::default(),
+        is_rechecked: false,
     }
 }

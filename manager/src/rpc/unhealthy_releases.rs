@@ -7,7 +7,7 @@ use swarm_model::{
     Release, ReleaseResult, ReleaseRun, ReleaseStep, ReleasedService, RolloutCause, Service, StackHistory,
     StepKind, Task, UpdatePhase,
 };
-use swarm_planner::{count_running, is_task_lost};
+use swarm_planner::{broken_site, count_running, is_task_lost};
 use swarm_services::has_writable_data;
 use swarm_state::State;
 
@@ -94,7 +94,7 @@ fn has_taken_site_down(state: &State, service: &Service, now_ms: u64) -> bool {
         && !service.is_good
         && state.has_visitors(service)
         && has_earlier_container(service)
-        && count_running(state, service, now_ms) == 0
+        && (count_running(state, service, now_ms) == 0 || broken_site(state, service).is_some())
         && state.tasks_of(&service.id).any(has_been_tried)
         && (service.had_stable_version || state.tasks_of(&service.id).any(|task| task.was_good))
 }

@@ -11,7 +11,8 @@ use swarm_model::{
 };
 use swarm_planner::backups::missing_prerequisite;
 use swarm_planner::{
-    Prospect, WaitCause, count_running, count_wanted, finished_slots, is_down, is_task_lost, waiting,
+    Prospect, WaitCause, broken_site, count_running, count_wanted, finished_slots, is_down, is_task_lost,
+    waiting,
 };
 use swarm_services::RESET_FAILURES_AFTER;
 use swarm_state::State;
@@ -32,7 +33,7 @@ pub fn unhealthy_services(state: &State, now_ms: u64) -> Vec<ServiceFacts> {
             .collect();
         // A held start or a paused rollout is reported only if the service has no other problem.
         if problems.is_empty() {
-            problems.extend(held_start(state, service, now_ms).or_else(|| paused(service)));
+            problems.extend(held_start(state, service, now_ms).or_else(|| paused(state, service)));
         }
         problems.extend(hidden_volume(state, service));
         problems.extend(job_problems(state, service, now_ms).into_iter().map(ServiceTrouble::Job));
@@ -100,8 +101,11 @@ fn paused_rollout(service: &Service) -> Option<&ServiceUpdate> {
     service.update.as_ref().filter(|update| update.phase.is_paused() && !service.is_good)
 }
 
-fn paused(service: &Service) -> Option<ServiceTrouble> {
+fn paused(state: &State, service: &Service) -> Option<ServiceTrouble> {
     let (summary, _details) = paused_rollout(service)?.split_details();
+    if let Some((site, failure)) = broken_site(state, service) {
+        return Some(ServiceTrouble::BreaksSite { site: site.spec.name.to_string(), failure });
+    }
     Some(ServiceTrouble::RolloutPaused {
         message: summary.to_owned(),
         has_earlier_version: has_earlier_container(service),

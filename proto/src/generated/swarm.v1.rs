@@ -4405,7 +4405,7 @@ pub struct TaskStatus {
     /// that container has exited, and nothing was written to `anonymous_volumes`
     #[prost(bool, tag = "17")]
     pub has_only_image_files: bool,
-    /// this field and the next three since feature level 13
+    /// this field and the next four since feature level 13
     #[prost(message, optional, tag = "18")]
     pub serves: ::core::option::Option<Serving>,
     /// of the node, when a held task got its image
@@ -4417,6 +4417,9 @@ pub struct TaskStatus {
     /// the last running container had one, perhaps from its image
     #[prost(bool, tag = "21")]
     pub has_health_check: bool,
+    /// only while a service behind this site is updated
+    #[prost(message, optional, tag = "22")]
+    pub recheck: ::core::option::Option<Recheck>,
     /// the task waits for it; since feature level 11
     #[prost(oneof = "task_status::MissingData", tags = "13, 14")]
     pub missing_data: ::core::option::Option<task_status::MissingData>,
@@ -4432,6 +4435,21 @@ pub mod task_status {
         #[prost(string, tag = "14")]
         MissingPath(::prost::alloc::string::String),
     }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Recheck {
+    /// the pages that have worked since the recheck began, and no longer do
+    #[prost(message, repeated, tag = "1")]
+    pub failures: ::prost::alloc::vec::Vec<SiteFailure>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SiteFailure {
+    /// such as "shop.example.com" or "port 8080"
+    #[prost(string, tag = "1")]
+    pub page: ::prost::alloc::string::String,
+    /// of its response; 0: it does not respond
+    #[prost(uint32, tag = "2")]
+    pub status: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Serving {
@@ -13922,12 +13940,15 @@ pub struct AssignedTask {
     /// a container is ready only after the targets of its routes have responded; since feature level 12
     #[prost(bool, tag = "23")]
     pub is_probed: bool,
-    /// swarmctl has deployed it; this field and the next since feature level 13
+    /// swarmctl has deployed it; this field and the next two since feature level 13
     #[prost(bool, tag = "24")]
     pub has_safe_defaults: bool,
     /// what its predecessors have served
     #[prost(message, optional, tag = "25")]
     pub must_serve: ::core::option::Option<Serving>,
+    /// the node repeats its probes, and reports the result in its status
+    #[prost(bool, tag = "26")]
+    pub is_rechecked: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MacvlanNetwork {

@@ -1,11 +1,13 @@
 //! Tests the releases of a stack: hooks, canaries, the history and rollbacks.
 
 mod access;
+mod backends;
 mod canaries;
 mod defaults;
 mod history;
 mod hooks;
 mod leader;
+mod nginx;
 mod own_tls;
 mod repairs;
 mod transfers;

@@ -1,9 +1,8 @@
 //! Tests releases of a web server that serves TLS itself, and has no health check.
 
 mod slow {
-    use crate::releases::{Shop, ensure_contains, printed};
+    use crate::releases::{Shop, ensure_contains, nginx, printed};
     use anyhow::{Result, ensure};
-    use swarm_tests::docker::image;
     use swarm_tests::{Setup, eventually, scenario};
 
     const NEW_CERTIFICATE: &str = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=shop \
@@ -21,35 +20,23 @@ mod slow {
 
     impl<'w> Nginx<'w> {
         fn install(shop: Shop<'w>, port: u16, default_server: &'static str) -> Result<Self> {
-            let busybox = image(shop.world.dir())?;
-            let script = format!(
-                "set -e; cd {}; {NEW_CERTIFICATE}; mkdir ../nginx; cd ../nginx; tar -xf {}; \
-                 echo root:x:0:0::/: >etc/passwd; echo root:x:0: >etc/group; mkdir -p var/lib/nginx; \
-                 cp --parents /usr/sbin/nginx $(ldd /usr/sbin/nginx | grep -o '/[^ ]*') .; tar -cf ../nginx.tar .",
-                shop.path("").display(),
-                busybox.display()
-            );
-            shop.manager.sh(&script)?.ok()?;
-            shop.engines[0]
-                .docker(&format!("import {}/nginx.tar nginx:test", shop.world.dir().display()))?
-                .ok()?;
+            nginx::install(&shop)?;
+            shop.manager.sh(&format!("cd {} && {NEW_CERTIFICATE}", shop.path("").display()))?.ok()?;
             Ok(Self { shop, port, default_server })
         }
 
         /// The server for `host` responds with `status`. Port 80 always redirects.
         fn deploy(&self, version: u32, host: &str, status: u16, flags: &str) -> Result<String> {
             let port = self.port;
-            let config = format!(
-                "daemon off; user root; pid /tmp/pid; events {{}} http {{ access_log /dev/stdout; \
-                 ssl_certificate /shared/certificate; ssl_certificate_key /shared/key; \
+            let http = format!(
+                "ssl_certificate /shared/certificate; ssl_certificate_key /shared/key; \
                  server {{ listen 80; return 301 https://{host}; }} {} \
-                 server {{ listen {port} ssl; server_name {host}; return {status} {version}; }} }}",
+                 server {{ listen {port} ssl; server_name {host}; return {status} {version}; }}",
                 self.default_server.replace("$PORT", &port.to_string())
             );
-            std::fs::write(self.shop.path(&format!("{version}.conf")), config)?;
+            let web = nginx::service(&self.shop, &version.to_string(), &http)?;
             let yaml = format!(
-                "services:\n  web: {{image: 'nginx:test', command: /usr/sbin/nginx -e stderr -c /shared/{version}.conf, \
-                 ports: ['8080:80', '{port}:{port}'], volumes: ['./shared:/shared:ro']}}\n"
+                "services:\n  web: {{{web}, ports: ['8080:80', '{port}:{port}'], volumes: ['./shared:/shared:ro']}}\n"
             );
             printed(self.shop.ctl(&self.shop.deploy_words(&yaml, flags)?)?, 0)
         }

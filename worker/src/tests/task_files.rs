@@ -33,6 +33,7 @@ fn task(number: u8, wanted: bool) -> AssignedTask {
         macvlans: Vec::new(),
         has_safe_defaults: false,
         must_serve: Default::default(),
+        is_rechecked: false,
     }
 }
 

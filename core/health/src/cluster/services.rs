@@ -9,7 +9,7 @@ use crate::{Finding, Severity};
 use alloc::format;
 use alloc::string::{String, ToString};
 use swarm_model::duration::approximate_ms;
-use swarm_model::{FailureReason, MissingData, rfc3339};
+use swarm_model::{FailureReason, MissingData, SiteFailure, rfc3339};
 
 /// The codes of the findings that the log of a container may explain.
 pub const SERVICE_FAILS: &str = "service-fails";
@@ -55,6 +55,8 @@ pub enum ServiceTrouble {
     NoRoom(String),
     /// The service's rollout is paused.
     RolloutPaused { message: String, has_earlier_version: bool },
+    /// It is paused, and this site has not worked since.
+    BreaksSite { site: String, failure: SiteFailure },
     /// A `pre_start` step of its current version has failed.
     HookFailed { error: String, has_earlier_version: bool },
     /// A `pre_start` step has failed on restored data.
@@ -87,6 +89,7 @@ pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
     let (code, what, fix) = match trouble {
         ServiceTrouble::Job(problem) => return unhealthy_job(name, problem),
         ServiceTrouble::VolumeHidden { target, volume } => return hidden_volume(name, target, volume),
+        ServiceTrouble::BreaksSite { site, failure } => return broken_site(name, site, failure),
         ServiceTrouble::NodeUnavailable(reason) => unplaced(
             reason,
             &format!("Make a suitable node available. To activate a paused or drained node: `{}`", activate_node()),
@@ -197,6 +200,17 @@ pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
         _ => (format!("The service is running only {running} of {wanted} tasks."), Severity::Risk),
     };
     Finding { object: name.clone(), what, breaks, fix, ..Finding::new(code, severity) }
+}
+
+fn broken_site(name: &str, site: &str, failure: &SiteFailure) -> Finding {
+    let has_earlier_version = true;
+    Finding {
+        object: name.to_string(),
+        what: format!("The update of service \"{name}\" is paused, because {failure}."),
+        breaks: format!("The visitors of service \"{site}\" get errors."),
+        fix: format!("Fix the service and deploy it again.{}", rollback_hint(name, has_earlier_version)),
+        ..Finding::new(SERVICE_UPDATE_PAUSED, Severity::Broken)
+    }
 }
 
 fn hidden_volume(name: &str, target: &str, volume: &str) -> Finding {

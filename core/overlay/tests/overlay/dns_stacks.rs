@@ -87,6 +87,7 @@ fn task(stack: &str) -> AssignedTask {
         macvlans: Vec::new(),
         has_safe_defaults: false,
         must_serve: Default::default(),
+        is_rechecked: false,
     }
 }
 

@@ -4,6 +4,7 @@ use crate::counts::{count_wanted, finished_slots};
 use crate::lost::has_running_engine;
 use crate::obstacle::{WaitCause, Waiting};
 use crate::pace::has_recorded_monitor_run;
+use crate::rechecks::broken_site;
 use crate::runs::next_run_ms;
 use crate::strategy::Strategy;
 use crate::waiting::waiting;
@@ -36,6 +37,7 @@ pub fn stack_facts(state: &State, stack: &str, run: &ReleaseRun, now_ms: u64) ->
                 known.awaits_daemon =
                     obstacle.as_ref().is_some_and(|waiting| waiting.cause == WaitCause::Daemon);
                 known.obstacle = obstacle.map(|waiting| waiting.reason);
+                known.site_failure = broken_site(state, service).map(|(_, failure)| failure.to_string());
                 // A taker may need what the old containers have until they exit.
                 known.is_side_by_side = service.update.is_some()
                     && Strategy::of(state, service).is_side_by_side

@@ -21,7 +21,7 @@ fn routed(host: &str, target: u16) -> Exposure {
 }
 
 impl Cluster {
-    fn report_serving(&mut self, task: TaskId, serves: &Serving) {
+    pub(super) fn report_serving(&mut self, task: TaskId, serves: &Serving) {
         let start = StartStatus { serves: serves.clone(), ..StartStatus::default() };
         self.report_status(task, |status| TaskStatus { start, ..status });
     }

@@ -30,7 +30,7 @@ pub(super) fn site(image: &str, changes: &[(&str, Value)]) -> StoredSpec {
     read_service(&document.to_string(), None, &"web".parse().unwrap(), None, &|_: &str| None).unwrap().spec
 }
 
-fn bind_mount() -> (&'static str, Value) {
+pub(super) fn bind_mount() -> (&'static str, Value) {
     ("/TaskTemplate/ContainerSpec/Mounts", json!([{ "Type": "bind", "Source": "/srv", "Target": "/data" }]))
 }
 
@@ -39,7 +39,7 @@ impl Cluster {
         self.state.endpoints().filter(|endpoint| endpoint.is_fallback).count()
     }
 
-    fn update_safely(&mut self, n: u64, spec: StoredSpec) {
+    pub(super) fn update_safely(&mut self, n: u64, spec: StoredSpec) {
         let change = ServiceChange::To(Box::new(spec));
         let update = UpdateService {
             service: id(n),

@@ -17,30 +17,30 @@ pub(super) struct Evidence {
     pub(super) since: Duration,
 }
 
+impl ProbeFailure {
+    /// How long it must last until the container has failed.
+    pub fn limit(self) -> Duration {
+        match self {
+            Self::OtherProtocol => Duration::from_secs(15),
+            // A proxy may have to order the certificate.
+            Self::UnknownHost => Duration::from_secs(60),
+            Self::CannotProbe => CANNOT_PROBE_LIMIT * 2,
+            // An entrypoint may run a temporary server on localhost.
+            Self::OtherAddress(_) | Self::Closed => Duration::from_secs(60),
+            // A metrics port may open long before the main one.
+            Self::OtherPort(_) => Duration::from_secs(150),
+            // An application that warms up, or the web server in front of it, responds with these.
+            Self::NotListening | Self::TimedOut | Self::ServerError(502..=504) => START_LIMIT,
+            Self::ServerError(_) => Duration::from_secs(45),
+        }
+    }
+}
+
 impl Evidence {
     /// The routes are probed before the ports, so they have responded.
     pub(super) fn is_regression(&self) -> bool {
         !matches!(self.probe.subject, Subject::Route { .. })
             || matches!(self.failure, ProbeFailure::ServerError(_))
-    }
-
-    /// How long it must last until the container has failed.
-    pub(super) fn limit(&self) -> Duration {
-        match self.failure {
-            ProbeFailure::OtherProtocol => Duration::from_secs(15),
-            // A proxy may have to order the certificate.
-            ProbeFailure::UnknownHost => Duration::from_secs(60),
-            ProbeFailure::CannotProbe => CANNOT_PROBE_LIMIT * 2,
-            // An entrypoint may run a temporary server on localhost.
-            ProbeFailure::OtherAddress(_) | ProbeFailure::Closed => Duration::from_secs(60),
-            // A metrics port may open long before the main one.
-            ProbeFailure::OtherPort(_) => Duration::from_secs(150),
-            // An application that warms up, or the web server in front of it, responds with these.
-            ProbeFailure::NotListening | ProbeFailure::TimedOut | ProbeFailure::ServerError(502..=504) => {
-                START_LIMIT
-            }
-            ProbeFailure::ServerError(_) => Duration::from_secs(45),
-        }
     }
 
     /// The message while the node waits, and the error once it gives up.

@@ -7,11 +7,13 @@
 mod client_hello;
 mod evidence;
 mod probe;
+mod recheck;
 mod unchecked;
 mod usual_ports;
 mod web_ports;
 
-pub use probe::{Probe, ProbeFailure, is_gated};
+pub use probe::{Probe, ProbeFailure, checks_regressions, is_gated};
+pub use recheck::Rechecks;
 pub use unchecked::Unchecked;
 pub use web_ports::OpenPort;
 
@@ -36,6 +38,8 @@ pub struct ProbeGate {
     serves: Serving,
     has_health_check: bool,
     trial: Trial,
+    /// Set while the task is rechecked.
+    pub rechecks: Option<Rechecks>,
 }
 
 /// The time in which a server error closes the gate again.
@@ -122,6 +126,7 @@ impl ProbeGate {
         StartStatus {
             serves: self.serves.clone(),
             has_health_check: self.has_health_check,
+            recheck: self.rechecks.as_ref().and_then(Rechecks::report),
             ..StartStatus::default()
         }
     }
@@ -228,7 +233,8 @@ impl ProbeGate {
             return Some(StartWait::without_limit("waiting for an HTTP response".into()));
         };
         let factor = 2_u32.pow(failures.min(MAX_DOUBLINGS));
-        let deadline = (waiting.since + START_LIMIT * factor).min(evidence.since + evidence.limit() * factor);
+        let deadline =
+            (waiting.since + START_LIMIT * factor).min(evidence.since + evidence.failure.limit() * factor);
         let (message, error) = evidence.messages();
         Some(StartWait {
             message,

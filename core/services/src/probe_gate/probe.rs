@@ -35,7 +35,7 @@ fn is_in_range(port: &PublishedPort, all: &[PublishedPort]) -> bool {
     BTreeSet::from_iter(all.iter().filter(is_near).map(|other| other.target)).len() > 3
 }
 
-pub(super) fn checks_regressions(service_labels: &Labels) -> bool {
+pub fn checks_regressions(service_labels: &Labels) -> bool {
     service_labels.get(REGRESSION_CHECK_LABEL).is_none_or(|value| yes_or_no(value) != Some(false))
 }
 
@@ -118,19 +118,37 @@ impl Probe {
 
     /// One probe for each target port and protocol, with a route that the task has to serve if there is one.
     pub(super) fn of_routes(task: &AssignedTask, ip: Ipv4Addr) -> Vec<Self> {
+        let mut all = Self::of_each_route(task, ip);
+        all.sort_by_key(|probe| !probe.is_strict);
         let mut probes = BTreeMap::new();
-        let mut routes = routes_of_labels(&task.service_labels).unwrap_or_default();
-        routes.sort_by_cached_key(|route| !task.must_serve.routes.contains(&route.name()));
-        for route in routes {
-            let RouteAction::Forward { target, backend, strip_path } = route.action else { continue };
-            let name = route.name();
-            probes.entry((target, backend)).or_insert_with(|| Self {
-                address: SocketAddrV4::new(ip, target),
-                is_strict: task.must_serve.routes.contains(&name) && checks_regressions(&task.service_labels),
-                subject: Subject::Route { name, backend, request: request(&route, backend, strip_path) },
-            });
+        for probe in all {
+            probes.entry((probe.address.port(), probe.is_h2())).or_insert(probe);
         }
         probes.into_values().collect()
+    }
+
+    fn of_each_route(task: &AssignedTask, ip: Ipv4Addr) -> Vec<Self> {
+        let routes = routes_of_labels(&task.service_labels).unwrap_or_default();
+        routes.iter().filter_map(|route| Self::of_route(task, ip, route)).collect()
+    }
+
+    fn of_route(task: &AssignedTask, ip: Ipv4Addr, route: &HttpRoute) -> Option<Self> {
+        let RouteAction::Forward { target, backend, strip_path } = route.action else { return None };
+        let name = route.name();
+        Some(Self {
+            address: SocketAddrV4::new(ip, target),
+            is_strict: task.must_serve.routes.contains(&name) && checks_regressions(&task.service_labels),
+            subject: Subject::Route { name, backend, request: request(route, backend, strip_path) },
+        })
+    }
+
+    /// The requests whose status can show that a backend of this site is broken. Each route may have another one. `all` are the task's
+    /// probes.
+    pub fn to_recheck(task: &AssignedTask, all: &[Self]) -> Vec<Self> {
+        let routed = all.iter().find(|probe| matches!(probe.subject, Subject::Route { .. }));
+        let routes = routed.into_iter().flat_map(|probe| Self::of_each_route(task, *probe.address.ip()));
+        let of_ports = all.iter().flat_map(|probe| probe.web_probes(&task.status.start.serves));
+        routes.filter(|probe| !probe.is_h2()).take(Serving::MAX_ITEMS).chain(of_ports).collect()
     }
 
     pub(super) fn of_port(task: &AssignedTask, ip: Ipv4Addr, port: PublishedPort) -> Self {
@@ -163,6 +181,20 @@ impl Probe {
             Subject::Http { .. } | Subject::Https { host: None } => Some(head("localhost", "/")),
             Subject::Port(_) | Subject::AnyPort => None,
         }
+    }
+
+    /// Names what the probe asks for.
+    pub(super) fn page(&self) -> String {
+        match &self.subject {
+            Subject::Route { name, .. } => name.clone(),
+            Subject::Https { host: Some(host) } => host.to_string(),
+            Subject::Http { published: Some(port) } => format!("port {port}"),
+            _ => format!("port {}", self.address.port()),
+        }
+    }
+
+    fn is_h2(&self) -> bool {
+        matches!(self.subject, Subject::Route { backend: BackendProtocol::H2c, .. })
     }
 
     pub fn uses_tls(&self) -> bool {
@@ -200,7 +232,7 @@ impl Probe {
     }
 
     pub fn check_response(&self, start: &[u8]) -> Result<(), ProbeFailure> {
-        let is_h2 = matches!(self.subject, Subject::Route { backend: BackendProtocol::H2c, .. });
+        let is_h2 = self.is_h2();
         match start {
             [] => Err(ProbeFailure::Closed),
             [_, _, _, H2_SETTINGS, _, 0, 0, 0, 0, ..] if is_h2 => Ok(()),

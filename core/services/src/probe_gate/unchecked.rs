@@ -28,11 +28,7 @@ impl Unchecked {
             served.add(&start.serves);
         }
         let open = Vec::from_iter(served.ports.iter().filter(|port| port.protocol == Protocol::Tcp));
-        let has_responded = !served.routes.is_empty()
-            || !served.http_ports.is_empty()
-            || !served.http_targets.is_empty()
-            || !served.https_sites.is_empty();
-        if !has_responded && after.route_ports().is_empty() && (served.listens || !open.is_empty()) {
+        if !served.has_responded() && after.route_ports().is_empty() && (served.listens || !open.is_empty()) {
             return Some(Self::AllPorts);
         }
         let is_kept = |port: &PublishedPort| after.ports.iter().any(|own| own.target == port.target);

@@ -7,7 +7,7 @@ use super::usual_ports::{is_usual_for_http, is_usual_for_https};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::net::{SocketAddr, SocketAddrV4};
-use swarm_model::{AssignedTask, Protocol, SiteName};
+use swarm_model::{AssignedTask, Protocol, Serving, SiteName};
 
 /// An open TCP port of a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,21 +67,25 @@ impl OpenPort {
 impl Probe {
     /// The requests that the task's predecessors have responded to, on the ports that this probe stands for.
     pub(super) fn web_duties(&self, task: &AssignedTask) -> Vec<Self> {
-        let duties = &task.must_serve;
-        let was_http = |port: &OpenPort| port.published.is_none_or(|own| duties.http_ports.contains(&own));
-        let http = self.tcp_ports(&duties.http_targets).into_iter().filter(was_http).map(OpenPort::http);
-        let sites = duties.https_sites.iter().filter(|site| self.stands_for_former(site.port, task));
+        let duties = self.web_probes(&task.must_serve).into_iter().filter(|_| self.is_strict);
+        duties.map(|probe| Self { is_strict: true, ..probe }).collect()
+    }
+
+    /// The same for any task that has `served` this.
+    pub(super) fn web_probes(&self, served: &Serving) -> Vec<Self> {
+        let was_http = |port: &OpenPort| port.published.is_none_or(|own| served.http_ports.contains(&own));
+        let http = self.tcp_ports(&served.http_targets).into_iter().filter(was_http).map(OpenPort::http);
+        let sites = served.https_sites.iter().filter(|site| self.stands_for_former(site.port, served));
         let https = sites.flat_map(|site| {
             self.tcp_ports(&[site.port].into()).into_iter().map(|port| port.https(site.host.clone()))
         });
-        http.chain(https).filter(|_| self.is_strict).map(|probe| Self { is_strict: true, ..probe }).collect()
+        http.chain(https).collect()
     }
 
-    /// `target` is a container port of the task's predecessors. A published port may have had another target there.
-    fn stands_for_former(&self, target: u16, task: &AssignedTask) -> bool {
+    /// `target` is a container port of the task that has `served` this. A published port may have had another target there.
+    fn stands_for_former(&self, target: u16, served: &Serving) -> bool {
         let Subject::Port(port) = self.subject else { return true };
-        let mut former = task.must_serve.ports.iter();
-        former.any(|former| former.host_port() == port.host_port() && former.target == target)
+        served.ports.iter().any(|former| former.host_port() == port.host_port() && former.target == target)
     }
 
     /// The TCP ports that this probe stands for. If that is any port, they are `targets`.

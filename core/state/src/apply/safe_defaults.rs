@@ -1,4 +1,5 @@
-//! Records which rollouts get the safe defaults, and which tasks are their fallback. The scheduler decides what the defaults are.
+//! Records which rollouts get the safe defaults, and which tasks are their fallback or are rechecked. The scheduler decides what the
+//! defaults are.
 
 use super::Step;
 use crate::ReleasePart;
@@ -31,5 +32,14 @@ pub fn set_fallback(step: &mut Step<'_>, service: &Service, id: TaskId, is_fallb
             step.state.rename_endpoint(Arc::new(endpoint), &mut step.events);
         }
     }
+    step.state.put_task(task, &mut step.events);
+}
+
+/// The task may belong to another service than the command.
+pub fn set_rechecked(step: &mut Step<'_>, id: TaskId, is_rechecked: bool) {
+    let Some(task) = step.state.task(&id) else { return };
+    // The revisions of ended tasks say in which order they ended.
+    let revision = if task.is_live() { step.index } else { task.revision };
+    let task = Task { is_rechecked, revision, ..task.clone() };
     step.state.put_task(task, &mut step.events);
 }

@@ -41,6 +41,9 @@ pub fn change(step: &mut Step<'_>, command: &ChangeTasks) -> Result<Reply, Refus
             TaskChange::SetFallback(task, is_fallback) => {
                 safe_defaults::set_fallback(step, &service, *task, *is_fallback)
             }
+            TaskChange::SetRechecked(task, is_rechecked) => {
+                safe_defaults::set_rechecked(step, *task, *is_rechecked)
+            }
             TaskChange::Adopt(task) => adopt(step, &service, *task),
             TaskChange::RemoveSlot(number) => remove_slot(step, &service, *number),
         }
@@ -132,6 +135,7 @@ fn place_one(
         has_safe_defaults: service.has_safe_defaults,
         must_serve: duties::of_new_task(step.state, service, SlotId::new(new.slot, new.node)),
         is_fallback: false,
+        is_rechecked: false,
     };
     if step.state.has_slots() {
         if step.state.slot(service.id, task.slot_id()).is_none() && step.state.slot_count() >= MAX_SLOTS {

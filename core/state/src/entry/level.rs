@@ -127,13 +127,15 @@ impl Command {
                 ])
             }
             Self::ChangeTasks(tasks) => {
-                let is_side_by_side = |change: &TaskChange| {
+                let is_of_safe_defaults = |change: &TaskChange| {
                     matches!(
                         change,
-                        TaskChange::SetFallback(..) | TaskChange::Release { only_reads: true, .. }
+                        TaskChange::SetFallback(..)
+                            | TaskChange::SetRechecked(..)
+                            | TaskChange::Release { only_reads: true, .. }
                     )
                 };
-                highest_level(&[(tasks.changes.iter().any(is_side_by_side), SAFE_DEFAULTS_LEVEL)])
+                highest_level(&[(tasks.changes.iter().any(is_of_safe_defaults), SAFE_DEFAULTS_LEVEL)])
             }
             Self::NoteEngine(note) => {
                 let has_config_networks = note.engine.iter().any(|engine| !engine.config_networks.is_empty());

@@ -132,6 +132,8 @@ pub enum TaskChange {
     CancelMove(TaskId),
     /// Sets [`Task::is_fallback`]. Since `SAFE_DEFAULTS_LEVEL`.
     SetFallback(TaskId, bool),
+    /// Sets [`Task::is_rechecked`], also for a task of another service. Since `SAFE_DEFAULTS_LEVEL`.
+    SetRechecked(TaskId, bool),
 }
 
 /// Gives one node the volumes of another, which is gone.

@@ -251,6 +251,7 @@ impl State {
             is_probed: task.is_probed,
             has_safe_defaults: task.has_safe_defaults,
             must_serve: task.must_serve.clone(),
+            is_rechecked: task.is_rechecked,
             expected_volumes: match spec {
                 Some(spec) if self.leaves_volumes(task, spec) || !task.is_live() => Vec::new(),
                 _ => task.expected_volumes.clone(),

@@ -13,24 +13,18 @@ impl State {
     }
 
     pub(crate) fn may_be_called_by_site(&self, service: &Service) -> bool {
-        self.is_needed_by_site(service) || self.shares_network_with_site(service)
+        self.services().any(|site| self.may_site_call(site, service))
     }
 
-    /// True if a site of its stack depends on the service, perhaps through others.
-    fn is_needed_by_site(&self, service: &Service) -> bool {
-        let stack = service.stack.as_deref().unwrap_or_default();
-        let release = self.history(stack).and_then(|history| history.releases.last());
-        let names = release.into_iter().flat_map(|release| release.dependencies.keys());
-        let mut sites =
-            names.filter_map(|name| self.service_of_stack(stack, name)).filter(|one| is_open(&one.spec));
-        sites.any(|site| self.all_dependencies_of(site).iter().any(|needed| needed.id == service.id))
-    }
-
-    /// A proxy such as Caddy needs no `depends_on`, and may be in another stack.
-    fn shares_network_with_site(&self, service: &Service) -> bool {
+    /// True if `site` is one, and shares a network with the service or depends on it, perhaps through others. A proxy such as Caddy needs
+    /// no `depends_on`, and may be in another stack.
+    pub fn may_site_call(&self, site: &Service, service: &Service) -> bool {
         let is_shared = |network| service.spec.overlays().any(|own| own.network == network);
-        let mut sites = self.services().filter(|other| other.id != service.id && is_open(&other.spec));
-        sites.any(|site| site.spec.overlays().any(|theirs| is_shared(theirs.network)))
+        let is_needed = || self.all_dependencies_of(site).iter().any(|needed| needed.id == service.id);
+        site.id != service.id
+            && is_open(&site.spec)
+            && (site.spec.overlays().any(|theirs| is_shared(theirs.network))
+                || (site.stack == service.stack && is_needed()))
     }
 }
 

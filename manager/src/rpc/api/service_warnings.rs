@@ -9,7 +9,7 @@ use swarm_model::{
     NetworkLabels, NodeState, PREFER_LOCAL_LABEL, PublishMode, Service, ServiceId, StoredSpec, TENANT_LEVEL,
     UpdateOrder,
 };
-use swarm_planner::{has_outdated_targets, why_site_stops};
+use swarm_planner::{has_outdated_targets, has_witness, why_site_stops};
 use swarm_services::{TaskTemplate, Unchecked, health_check_calls, parse_stored, replica_volume_warning};
 use swarm_state::{NameChange, NameConflict, State};
 
@@ -143,7 +143,7 @@ pub fn site_gap_warning(state: &State, before: &Service, spec: &StoredSpec) -> O
 
 /// For an update that replaces the service's containers.
 pub fn unchecked_warning(state: &State, before: &Service, spec: &StoredSpec) -> Option<String> {
-    if before.spec.ports.is_empty() && !state.has_visitors(before) {
+    if (before.spec.ports.is_empty() && !state.has_visitors(before)) || has_witness(state, before) {
         return None;
     }
     let running = state.tasks_of(&before.id).filter(|task| task.is_running());

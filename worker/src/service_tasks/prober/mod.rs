@@ -4,6 +4,7 @@
 //! node has a router, and so that it crosses no network policy.
 
 mod guessing;
+mod rechecking;
 
 use crate::context::WorkerContext;
 use crate::files::open_sockets::OpenSockets;
@@ -15,7 +16,7 @@ use std::time::Duration;
 use swarm_engine::api::ContainerDetails;
 use swarm_model::{AssignedTask, TaskId};
 use swarm_netns::NetNs;
-use swarm_services::{OpenPort, Probe, ProbeFailure, ProbeGate, is_gated};
+use swarm_services::{OpenPort, Probe, ProbeFailure, ProbeGate, Rechecks, is_gated};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{Instant, sleep, timeout};
@@ -27,6 +28,8 @@ const DRAIN_DEADLINE: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(super) struct Prober {
     current: Option<(ProbedContainer, AbortOnDropHandle<()>)>,
+    /// With the ID of its container.
+    recheck: Option<(String, AbortOnDropHandle<()>)>,
 }
 
 #[derive(Clone, PartialEq)]
@@ -59,16 +62,38 @@ impl Prober {
         let has_passed = with_gate(host, task.id, |gate| id.is_some_and(|id| gate.has_passed(id)));
         let Some(details) = running.filter(|_| task.wanted && !(has_passed && probes.is_empty())) else {
             self.current = None;
+            self.follow_recheck(host, task, None);
             return has_passed;
         };
         let netns = details.network_settings.sandbox_key.clone();
         let may_guess = OpenPort::may_guess(task);
         let wanted = ProbedContainer { task: task.id, id: details.id.clone(), netns, probes, may_guess };
+        self.follow_recheck(host, task, Some(&wanted).filter(|_| task.is_rechecked));
         if self.current.as_ref().is_none_or(|(container, _)| *container != wanted) {
             let probing = tokio::spawn(wanted.clone().probe(host.clone()));
             self.current = Some((wanted, AbortOnDropHandle::new(probing)));
         }
         has_passed
+    }
+
+    fn follow_recheck(
+        &mut self,
+        host: &Arc<WorkerContext>,
+        task: &AssignedTask,
+        wanted: Option<&ProbedContainer>,
+    ) {
+        let Some(container) = wanted else {
+            self.recheck = None;
+            with_gate(host, task.id, |gate| gate.rechecks = None);
+            return;
+        };
+        if self.recheck.as_ref().is_none_or(|(id, _)| *id != container.id) {
+            let probes = Probe::to_recheck(task, &container.probes);
+            let rechecks = Rechecks::new(&probes, task.status.start.recheck.as_ref());
+            with_gate(host, task.id, |gate| gate.rechecks = Some(rechecks));
+            let repeating = tokio::spawn(container.clone().recheck(host.clone(), probes));
+            self.recheck = Some((container.id.clone(), AbortOnDropHandle::new(repeating)));
+        }
     }
 }
 
