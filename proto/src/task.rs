@@ -164,13 +164,13 @@ impl From<v1::TaskStatus> for model::TaskStatus {
 
 impl From<&model::Recheck> for v1::Recheck {
     fn from(recheck: &model::Recheck) -> Self {
-        Self { failures: recheck.failures.iter().map(Into::into).collect() }
+        Self { pages: recheck.pages.clone(), failures: recheck.failures.iter().map(Into::into).collect() }
     }
 }
 
 impl From<v1::Recheck> for model::Recheck {
     fn from(recheck: v1::Recheck) -> Self {
-        Self { failures: recheck.failures.into_iter().map(Into::into).collect() }
+        Self { pages: recheck.pages, failures: recheck.failures.into_iter().map(Into::into).collect() }
     }
 }
 

@@ -34,7 +34,10 @@ pub struct StartStatus {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recheck {
-    /// The pages that have worked since the recheck began, and no longer do.
+    /// The pages that have worked since the recheck began.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pages: Vec<String>,
+    /// Those that no longer do.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<SiteFailure>,
 }
@@ -102,9 +105,14 @@ impl StartStatus {
 }
 
 impl Recheck {
+    pub const MAX_PAGES: usize = 2 * Serving::MAX_ITEMS;
+
     fn bounded(&self) -> Self {
         let bounded = |failure: &SiteFailure| SiteFailure { page: one_line(&failure.page), ..*failure };
-        Self { failures: self.failures.iter().take(Serving::MAX_ITEMS).map(bounded).collect() }
+        Self {
+            pages: self.pages.iter().take(Self::MAX_PAGES).map(|page| one_line(page)).collect(),
+            failures: self.failures.iter().take(Self::MAX_PAGES).map(bounded).collect(),
+        }
     }
 }
 

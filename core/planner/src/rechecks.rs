@@ -40,11 +40,10 @@ impl<'s> Witness<'s> {
                     || (is_replaced && live.iter().any(|task| task.must_serve.has_responded()));
             return (has_worked && !live.is_empty()).then(|| Self { site, tasks: Vec::new() });
         }
-        let is_ready =
-            |task: &Task| state.node(&task.node).is_some_and(|node| node.status.state == NodeState::Ready);
-        // The last report of a node that is away stands, or an election would end the trial.
-        let can_report =
-            |task: &Task| task.is_rechecked || (task.status.start.serves.has_responded() && is_ready(task));
+        // A task remains while its node is away, or an election would end the trial.
+        let can_report = |task: &Task| {
+            task.is_rechecked || (task.status.start.serves.has_responded() && is_connected(state, task))
+        };
         let is_able = |task: &&Task| task.is_running() && can_report(task);
         let mut able = Vec::from_iter(live.into_iter().filter(is_able));
         // The last one of each version remains.
@@ -58,9 +57,12 @@ impl<'s> Witness<'s> {
         idle.map(|task| TaskChange::SetRechecked(task.id, true))
     }
 
-    /// True once its nodes know what works.
-    pub fn has_reported(&self) -> bool {
-        self.tasks.iter().all(|task| task.is_rechecked && task.status.start.recheck.is_some())
+    /// True if the leader would learn of a failure.
+    pub fn is_heard(&self, state: &State) -> bool {
+        let reports = |task: &&Task| {
+            task.is_rechecked && task.status.start.recheck.is_some() && is_connected(state, task)
+        };
+        self.tasks.is_empty() || self.tasks.iter().any(reports)
     }
 
     pub fn failures(&self) -> Vec<SiteFailure> {
@@ -105,6 +107,10 @@ impl<'s> Witness<'s> {
             state.services().filter(|other| other.id != backend.id && other.stack == backend.stack);
         others.any(|other| will_be_replaced(state, other) && is_checked(other))
     }
+}
+
+fn is_connected(state: &State, task: &Task) -> bool {
+    state.node(&task.node).is_some_and(|node| node.status.state == NodeState::Ready && !node.announced_stop)
 }
 
 /// A service with a route gets the visitors' requests as its own probe. Canaries are judged by whoever promotes them.

@@ -432,7 +432,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
 
     fn is_prepared(&self, held: &Task) -> bool {
         held.status.is_prepared
-            && !self.sites.awaits_baseline
+            && !self.sites.awaits_report
             && self.view.state.node(&held.node).is_some_and(|node| unavailability(node).is_none())
     }
 

@@ -14,8 +14,6 @@ use swarm_model::{REGRESSION_CHECK_LABEL, Revision, SiteFailure, Task};
 use swarm_services::ProbeFailure;
 use swarm_state::TaskChange;
 
-/// The old tasks stay untouched until the sites have reported what works, or for this long.
-const BASELINE_MS: u64 = 3_000;
 /// The sites have to work for this long with only the new tasks.
 const WATCH_MS: u64 = 5_000;
 /// The pause before the second try. A site that has not recovered by then is no better off with the old tasks.
@@ -30,7 +28,6 @@ const PAUSED_POLL_MS: u64 = 2_000;
 #[derive(Debug, Clone, Default)]
 pub struct SiteTrial {
     container: Revision,
-    began_ms: u64,
     /// The pages that the update of another stack had broken before this one began.
     foreign_pages: BTreeSet<String>,
     first_failure_ms: Option<u64>,
@@ -52,7 +49,8 @@ struct Withdrawal {
 pub struct SiteFindings {
     pub due_in_ms: Option<u64>,
     pub changes: Vec<TaskChange>,
-    pub awaits_baseline: bool,
+    /// Some site has yet to say what works, so the old tasks stay untouched.
+    pub awaits_report: bool,
     /// The new tasks are the fallback of the old ones.
     pub is_withdrawn: bool,
     /// No new task is stable yet.
@@ -64,9 +62,9 @@ pub struct SiteFindings {
 /// The running tasks of the service.
 struct Traffic {
     new_tasks: usize,
-    /// A new task shares its slot with an old one.
-    has_old_beside: bool,
-    /// Such an old task is not the fallback.
+    /// Old tasks could take the traffic back.
+    can_withdraw: bool,
+    /// A new task shares its slot with an old one that is not the fallback.
     is_shared: bool,
 }
 
@@ -79,18 +77,21 @@ impl SiteTrial {
             return;
         }
         if self.container != service.container() {
-            let foreign_pages = foreign_pages(view, &witnesses);
-            *self =
-                Self { container: service.container(), began_ms: now_ms, foreign_pages, ..Self::default() };
+            *self = Self {
+                container: service.container(),
+                foreign_pages: foreign_pages(view, &witnesses),
+                ..Self::default()
+            };
         }
         let traffic = Traffic::of(view);
         let failure = self.follow(view, &witnesses, &traffic, now_ms);
-        let has_baseline = witnesses.iter().all(Witness::has_reported);
+        let is_heard = witnesses.iter().all(|witness| witness.is_heard(state));
+        self.clear = self.clear.filter(|_| is_heard);
         self.findings = SiteFindings {
             due_in_ms: Some(if service.is_in_update() { POLL_MS } else { PAUSED_POLL_MS }),
             changes: witnesses.iter().flat_map(Witness::begin_rechecks).collect(),
-            awaits_baseline: !has_baseline && now_ms < self.began_ms + BASELINE_MS,
-            is_withdrawn: self.withdrawal.is_some(),
+            awaits_report: !is_heard && service.is_in_update(),
+            is_withdrawn: self.withdrawal.is_some() || (!is_heard && traffic.can_withdraw),
             is_unproven: traffic.new_tasks > 0 && !self.has_passed_watch(now_ms),
             failure,
         };
@@ -105,10 +106,9 @@ impl SiteTrial {
         now_ms: u64,
     ) -> Option<String> {
         let ServiceView { state, service, .. } = *view;
-        let strategy = Strategy::of(state, service);
+        let rolls_back = Strategy::of(state, service).rolls_back;
         // A pause would keep the rest of the release from repairing the site, as after a database has got a new password.
-        let counts =
-            |witness: &Witness<'_>| strategy.rolls_back || !witness.awaits_other_update(state, service);
+        let counts = |witness: &Witness<'_>| rolls_back || !witness.awaits_other_update(state, service);
         let mut failing = witnesses.iter().filter_map(|witness| Some((witness, self.own_failure(witness)?)));
         let broken = failing.find(|(witness, _)| counts(witness));
         self.watch(traffic, broken.is_some(), now_ms);
@@ -121,12 +121,11 @@ impl SiteTrial {
         let was_failing = core::mem::replace(&mut self.was_failing, blamed.is_some());
         let (witness, failure) = blamed.filter(|_| traffic.new_tasks > 0 && self.withdrawal.is_none())?;
         let first_ms = *self.first_failure_ms.get_or_insert(now_ms);
-        let can_withdraw = service.is_in_update() && strategy.is_side_by_side && traffic.has_old_beside;
-        let limit_ms = if can_withdraw { LAST_TRY_MS } else { limit_ms(&failure) };
+        let limit_ms = if traffic.can_withdraw { LAST_TRY_MS } else { limit_ms(&failure) };
         if now_ms >= first_ms + limit_ms && !witness.is_starting() {
             return Some(describe(witness, &failure));
         }
-        if can_withdraw && !was_failing {
+        if traffic.can_withdraw && !was_failing {
             self.withdrawal = Some(Withdrawal::new(first_ms, now_ms));
         }
         None
@@ -139,7 +138,7 @@ impl SiteTrial {
     /// The watch begins again whenever another new task gets traffic.
     fn watch(&mut self, traffic: &Traffic, is_site_broken: bool, now_ms: u64) {
         self.withdrawal =
-            self.withdrawal.filter(|one| traffic.has_old_beside && one.lasts(is_site_broken, now_ms));
+            self.withdrawal.filter(|one| traffic.can_withdraw && one.lasts(is_site_broken, now_ms));
         let is_clear = !is_site_broken && self.withdrawal.is_none() && !traffic.is_shared;
         let unchanged = self.clear.filter(|(tasks, _)| *tasks == traffic.new_tasks);
         self.clear = is_clear.then(|| unchanged.unwrap_or((traffic.new_tasks, now_ms)));
@@ -172,7 +171,9 @@ impl Traffic {
             switched.clone().flat_map(SlotView::live).filter(|task| serves(task) && !is_new(task)).peekable();
         Self {
             new_tasks: switched.count(),
-            has_old_beside: old.peek().is_some(),
+            can_withdraw: old.peek().is_some()
+                && service.is_in_update()
+                && Strategy::of(view.state, service).is_side_by_side,
             is_shared: old.any(|task| !task.is_fallback),
         }
     }

@@ -4438,8 +4438,11 @@ pub mod task_status {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Recheck {
-    /// the pages that have worked since the recheck began, and no longer do
-    #[prost(message, repeated, tag = "1")]
+    /// those that have worked since the recheck began
+    #[prost(string, repeated, tag = "1")]
+    pub pages: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// those that no longer do
+    #[prost(message, repeated, tag = "2")]
     pub failures: ::prost::alloc::vec::Vec<SiteFailure>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -37,7 +37,7 @@ mod slow {
         nginx::install(shop)?;
         printed(deploy(shop, 1, 200, volume)?, 0)?;
         let good = printed(deploy(shop, 2, 200, volume)?, 0)?;
-        ensure!(!good.contains("checks only that"), "{good}");
+        ensure_contains(&good, &["the start page of its site"])?;
         wait_for_version(shop, "2")?;
         let bad = printed(deploy(shop, 3, 500, volume)?, 1)?;
         ensure_contains(&bad, &["shop_web", "port 8080 responds with status 500"])?;

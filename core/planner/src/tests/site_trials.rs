@@ -56,7 +56,7 @@ impl Cluster {
             let failure =
                 is_broken(self, at_ms).then(|| SiteFailure { page: "port 80".into(), status: Some(500) });
             broken_ms += if failure.is_some() { 500 } else { 0 };
-            let recheck = Some(Recheck { failures: Vec::from_iter(failure) });
+            let recheck = Some(Recheck { failures: Vec::from_iter(failure), ..Recheck::default() });
             for task in self.rechecked() {
                 let start = StartStatus { recheck: recheck.clone(), ..task.status.start };
                 self.report_status(task.id, |status| TaskStatus { start, ..status });
@@ -64,6 +64,17 @@ impl Cluster {
             self.run_for(500);
         }
         broken_ms
+    }
+
+    fn lose_sessions(&mut self) {
+        for node in (0..NODES).map(id) {
+            self.ask(Command::SetNodeStatus {
+                node,
+                state: NodeState::Unknown,
+                message: String::new(),
+                session: None,
+            });
+        }
     }
 
     fn outcome(&self) -> (String, UpdatePhase) {
@@ -84,9 +95,17 @@ fn one_task_of_the_site_is_rechecked_from_before_the_start_until_the_end() {
 }
 
 #[test]
-fn site_that_never_reports_does_not_hold_up_the_update() {
+fn new_version_gets_no_traffic_and_no_credit_while_its_site_is_silent() {
     let mut cluster = Cluster::updating_backend(&[]);
-    cluster.run_for(9_000);
+    cluster.visit_for(1_000, |_, _| false);
+    assert!(cluster.reaches_only_v2());
+    cluster.lose_sessions();
+    cluster.run_for(20_000);
+    assert_eq!((cluster.phase(), cluster.reaches_only_v2()), (Some(UpdatePhase::Updating), false));
+    (0..NODES).for_each(|n| cluster.connect(n));
+    cluster.visit_for(4_000, |_, _| false);
+    assert_eq!((cluster.phase(), cluster.reaches_only_v2()), (Some(UpdatePhase::Updating), true));
+    cluster.visit_for(2_000, |_, _| false);
     assert_eq!(cluster.phase(), Some(UpdatePhase::Completed));
 }
 
@@ -157,14 +176,7 @@ fn site_whose_tasks_go_down_still_counts() {
 fn failure_stands_while_the_node_of_the_site_has_no_session() {
     let mut cluster = Cluster::updating_backend(&one_with_data());
     cluster.visit_for(10_000, |cluster, _| cluster.reaches_only_v2());
-    for node in (0..NODES).map(id) {
-        cluster.ask(Command::SetNodeStatus {
-            node,
-            state: NodeState::Unknown,
-            message: String::new(),
-            session: None,
-        });
-    }
+    cluster.lose_sessions();
     cluster.run_for(10_000);
     assert_eq!(cluster.phase(), Some(UpdatePhase::Updating));
 }

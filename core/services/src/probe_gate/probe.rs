@@ -9,7 +9,8 @@ use core::time::Duration;
 use swarm_model::typed::yes_or_no;
 use swarm_model::{
     AssignedTask, BackendProtocol, Endpoint, HttpRoute, Labels, NodeAssignment, Protocol, PublishedPort,
-    REGRESSION_CHECK_LABEL, RELEASE_RUNS_LEVEL, RouteAction, Serving, SiteName, routes_of_labels, stack_name,
+    REGRESSION_CHECK_LABEL, RELEASE_RUNS_LEVEL, Recheck, RouteAction, Serving, SiteName, routes_of_labels,
+    stack_name,
 };
 
 /// The connection preface, and an empty SETTINGS frame (RFC 9113, section 3.4).
@@ -148,7 +149,7 @@ impl Probe {
         let routed = all.iter().find(|probe| matches!(probe.subject, Subject::Route { .. }));
         let routes = routed.into_iter().flat_map(|probe| Self::of_each_route(task, *probe.address.ip()));
         let of_ports = all.iter().flat_map(|probe| probe.web_probes(&task.status.start.serves));
-        routes.filter(|probe| !probe.is_h2()).take(Serving::MAX_ITEMS).chain(of_ports).collect()
+        routes.filter(|probe| !probe.is_h2()).chain(of_ports).take(Recheck::MAX_PAGES).collect()
     }
 
     pub(super) fn of_port(task: &AssignedTask, ip: Ipv4Addr, port: PublishedPort) -> Self {

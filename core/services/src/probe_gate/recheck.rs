@@ -9,6 +9,8 @@ use swarm_model::{Recheck, SiteFailure};
 const LASTING_ERRORS: u32 = 3;
 /// Visitors get errors too until the node is sure.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(250);
+/// The update waits for the first result of each page.
+const FIRST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Short enough for the leader to learn of a hang while it watches a new version.
 const LEAST_TIMEOUT: Duration = Duration::from_secs(3);
 /// A page that has always been slow may take this many times as long.
@@ -30,15 +32,14 @@ struct Page {
 }
 
 impl Rechecks {
-    /// `recorded` is the managers' record. A failure in it outlasts a restart of the daemon.
+    /// `recorded` is the managers' record, which outlasts a restart of the daemon.
     pub fn new(probes: &[Probe], recorded: Option<&Recheck>) -> Self {
-        let failures = recorded.map_or(&[][..], |recheck| &recheck.failures);
-        Self { pages: probes.iter().map(|probe| Page::new(probe, failures)).collect() }
+        Self { pages: probes.iter().map(|probe| Page::new(probe, recorded)).collect() }
     }
 
     pub fn timeout(&self, probe: &Probe) -> Duration {
         let usual = self.pages.iter().find(|page| page.probe == *probe).and_then(|page| page.usual);
-        usual.map_or(Probe::timeout(Duration::ZERO), |usual| LEAST_TIMEOUT.max(usual * SLOWDOWN))
+        usual.map_or(FIRST_TIMEOUT, |usual| LEAST_TIMEOUT.max(usual * SLOWDOWN))
     }
 
     /// Returns the pause before the probe's next attempt.
@@ -47,29 +48,33 @@ impl Rechecks {
         page.map_or(Probe::REPEAT_EVERY, |page| page.note(result, took))
     }
 
-    /// `None` while nothing has failed and some probe still waits for its first result.
+    /// `None` until it is known of each page whether it works.
     pub fn report(&self) -> Option<Recheck> {
-        let failures = Vec::from_iter(self.pages.iter().filter_map(Page::failure));
-        (!failures.is_empty() || self.pages.iter().all(|page| page.has_result))
-            .then_some(Recheck { failures })
+        let have_worked = self.pages.iter().filter(|page| page.usual.is_some());
+        let recheck = Recheck {
+            pages: have_worked.clone().map(|page| page.probe.page()).collect(),
+            failures: have_worked.filter_map(Page::failure).collect(),
+        };
+        self.pages.iter().all(|page| page.has_result).then_some(recheck)
     }
 }
 
 impl Page {
-    fn new(probe: &Probe, recorded: &[SiteFailure]) -> Self {
-        let own = recorded.iter().find(|failure| failure.page == probe.page());
+    fn new(probe: &Probe, recorded: Option<&Recheck>) -> Self {
+        let page = probe.page();
+        let failure =
+            recorded.and_then(|recheck| recheck.failures.iter().find(|failure| failure.page == page));
         Self {
             probe: probe.clone(),
-            has_result: false,
-            usual: own.map(|_| Duration::ZERO),
-            errors: own.map_or(0, |_| LASTING_ERRORS),
-            status: own.and_then(|failure| failure.status),
+            has_result: recorded.is_some(),
+            usual: recorded.filter(|recheck| recheck.pages.contains(&page)).map(|_| Duration::ZERO),
+            errors: failure.map_or(0, |_| LASTING_ERRORS),
+            status: failure.and_then(|failure| failure.status),
         }
     }
 
     fn failure(&self) -> Option<SiteFailure> {
-        let has_failed = self.usual.is_some() && self.errors >= LASTING_ERRORS;
-        has_failed.then(|| SiteFailure { page: self.probe.page(), status: self.status })
+        (self.errors >= LASTING_ERRORS).then(|| SiteFailure { page: self.probe.page(), status: self.status })
     }
 
     fn note(&mut self, result: Result<(), ProbeFailure>, took: Duration) -> Duration {
@@ -102,8 +107,8 @@ mod tests {
         Probe::to_recheck(&task, &[Probe::of_any_port(&task, Ipv4Addr::LOCALHOST)])
     }
 
-    fn fails(status: Option<u16>) -> Option<Recheck> {
-        Some(Recheck { failures: vec![SiteFailure { page: "port 80".into(), status }] })
+    fn statuses(rechecks: &Rechecks) -> Option<Vec<Option<u16>>> {
+        Some(rechecks.report()?.failures.iter().map(|failure| failure.status).collect())
     }
 
     #[test]
@@ -111,11 +116,11 @@ mod tests {
         let error = Err(ServerError(500));
         for (results, expected) in [
             (vec![], None),
-            (vec![error, error, error, Err(TimedOut)], Some(Recheck::default())),
-            (vec![Ok(()), error, error, Ok(()), error, error], Some(Recheck::default())),
-            (vec![Ok(()), error, error, error], fails(Some(500))),
-            (vec![Ok(()), error, error, error, Ok(())], Some(Recheck::default())),
-            (vec![Ok(()), Err(TimedOut)], fails(None)),
+            (vec![error, error, error, Err(TimedOut)], Some(vec![])),
+            (vec![Ok(()), error, error, Ok(()), error, error], Some(vec![])),
+            (vec![Ok(()), error, error, error], Some(vec![Some(500)])),
+            (vec![Ok(()), error, error, error, Ok(())], Some(vec![])),
+            (vec![Ok(()), Err(TimedOut)], Some(vec![None])),
         ] {
             let probes = probes();
             let mut rechecks = Rechecks::new(&probes, None);
@@ -123,7 +128,7 @@ mod tests {
             for result in &results {
                 rechecks.note(&probes[0], *result, QUICK);
             }
-            assert_eq!(rechecks.report(), expected, "{results:?}");
+            assert_eq!(statuses(&rechecks), expected, "{results:?}");
         }
     }
 
@@ -137,11 +142,15 @@ mod tests {
     }
 
     #[test]
-    fn failure_outlasts_a_restart_of_the_daemon() {
+    fn what_has_worked_or_failed_outlasts_a_restart_of_the_daemon() {
         let probes = probes();
-        let mut rechecks = Rechecks::new(&probes, fails(Some(500)).as_ref());
-        assert_eq!(rechecks.report(), fails(Some(500)));
-        rechecks.note(&probes[0], Err(ServerError(502)), QUICK);
-        assert_eq!(rechecks.report(), fails(Some(502)));
+        let mut before = Rechecks::new(&probes, None);
+        before.note(&probes[0], Ok(()), QUICK);
+        before.note(&probes[1], Ok(()), QUICK);
+        before.note(&probes[0], Err(TimedOut), QUICK);
+        let mut after = Rechecks::new(&probes, before.report().as_ref());
+        assert_eq!(after.report(), before.report());
+        after.note(&probes[1], Err(TimedOut), QUICK);
+        assert_eq!(statuses(&after), Some(vec![None, None]));
     }
 }

@@ -143,7 +143,7 @@ pub fn site_gap_warning(state: &State, before: &Service, spec: &StoredSpec) -> O
 
 /// For an update that replaces the service's containers.
 pub fn unchecked_warning(state: &State, before: &Service, spec: &StoredSpec) -> Option<String> {
-    if (before.spec.ports.is_empty() && !state.has_visitors(before)) || has_witness(state, before) {
+    if before.spec.ports.is_empty() && !state.has_visitors(before) {
         return None;
     }
     let running = state.tasks_of(&before.id).filter(|task| task.is_running());
@@ -152,8 +152,9 @@ pub fn unchecked_warning(state: &State, before: &Service, spec: &StoredSpec) -> 
         Unchecked::AllPorts => "its ports".to_owned(),
         Unchecked::HttpsPort(port) => format!("port {port}"),
     };
+    let of_site = if has_witness(state, before) { ", and that the start page of its site works" } else { "" };
     Some(format!(
-        "the update checks only that the new version opens {port}; add a health check to catch errors there"
+        "the update checks only that the new version opens {port}{of_site}; add a health check to catch other errors"
     ))
 }
 

@@ -60,15 +60,13 @@ impl Prober {
             with_gate(host, task.id, |gate| gate.note_pass(id));
         }
         let has_passed = with_gate(host, task.id, |gate| id.is_some_and(|id| gate.has_passed(id)));
-        let Some(details) = running.filter(|_| task.wanted && !(has_passed && probes.is_empty())) else {
+        let wanted =
+            running.filter(|_| task.wanted).map(|details| ProbedContainer::new(task, details, probes));
+        self.follow_recheck(host, task, wanted.as_ref().filter(|_| task.is_rechecked));
+        let Some(wanted) = wanted.filter(|wanted| !(has_passed && wanted.probes.is_empty())) else {
             self.current = None;
-            self.follow_recheck(host, task, None);
             return has_passed;
         };
-        let netns = details.network_settings.sandbox_key.clone();
-        let may_guess = OpenPort::may_guess(task);
-        let wanted = ProbedContainer { task: task.id, id: details.id.clone(), netns, probes, may_guess };
-        self.follow_recheck(host, task, Some(&wanted).filter(|_| task.is_rechecked));
         if self.current.as_ref().is_none_or(|(container, _)| *container != wanted) {
             let probing = tokio::spawn(wanted.clone().probe(host.clone()));
             self.current = Some((wanted, AbortOnDropHandle::new(probing)));
@@ -102,6 +100,11 @@ fn with_gate<T>(host: &WorkerContext, task: TaskId, act: impl FnOnce(&mut ProbeG
 }
 
 impl ProbedContainer {
+    fn new(task: &AssignedTask, details: &ContainerDetails, probes: Vec<Probe>) -> Self {
+        let netns = details.network_settings.sandbox_key.clone();
+        Self { task: task.id, id: details.id.clone(), netns, probes, may_guess: OpenPort::may_guess(task) }
+    }
+
     async fn probe(self, host: Arc<WorkerContext>) {
         if !with_gate(&host, self.task, |gate| gate.has_passed(&self.id)) {
             self.probe_until_passed(&host).await;
