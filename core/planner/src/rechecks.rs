@@ -13,6 +13,8 @@ use swarm_state::{Command, ServiceChange, State, TaskChange};
 
 /// Bounds the requests that one update causes on a network with many sites.
 const MAX_SITES: usize = 16;
+/// With fewer failures, a task may only have waited for another service to start.
+const CRASH_LOOP: u32 = 3;
 
 pub struct Witness<'s> {
     pub site: &'s Service,
@@ -34,16 +36,10 @@ impl<'s> Witness<'s> {
     fn of(state: &'s State, site: &'s Service, backend: &Service) -> Option<Self> {
         let live = Vec::from_iter(state.tasks_of(&site.id).filter(|task| task.is_live()));
         if !live.iter().any(|task| task.is_running()) {
-            let is_replaced = site.is_in_update() && site.stack == backend.stack;
-            let has_worked =
-                state.tasks_of(&site.id).any(|task| task.is_rechecked && task.version == site.version)
-                    || (is_replaced && live.iter().any(|task| task.must_serve.has_responded()));
-            return (has_worked && !live.is_empty()).then(|| Self { site, tasks: Vec::new() });
+            return has_gone_down(state, site, backend).then(|| Self { site, tasks: Vec::new() });
         }
         // A task remains while its node is away, or an election would end the trial.
-        let can_report = |task: &Task| {
-            task.is_rechecked || (task.status.start.serves.has_responded() && is_connected(state, task))
-        };
+        let can_report = |task: &Task| task.is_rechecked || is_reliable(state, task);
         let is_able = |task: &&Task| task.is_running() && can_report(task);
         let mut able = Vec::from_iter(live.into_iter().filter(is_able));
         // The last one of each version remains.
@@ -107,6 +103,20 @@ impl<'s> Witness<'s> {
             state.services().filter(|other| other.id != backend.id && other.stack == backend.stack);
         others.any(|other| will_be_replaced(state, other) && is_checked(other))
     }
+}
+
+/// For a site without a running task. It may have failed during its recheck, or its new version may not work with the backend's.
+fn has_gone_down(state: &State, site: &Service, backend: &Service) -> bool {
+    let current = || state.tasks_of(&site.id).filter(|task| task.version == site.version);
+    let is_replaced = site.is_in_update() && !site.is_gated() && site.stack == backend.stack;
+    let has_duties = |task: &Task| task.is_live() && task.must_serve.has_responded();
+    (current().any(|task| task.is_rechecked) && current().any(Task::is_live))
+        || (is_replaced && current().any(has_duties))
+}
+
+/// The next crash of a task that keeps crashing would be blamed on the backend.
+fn is_reliable(state: &State, task: &Task) -> bool {
+    task.status.start.serves.has_responded() && task.status.failures < CRASH_LOOP && is_connected(state, task)
 }
 
 fn is_connected(state: &State, task: &Task) -> bool {

@@ -173,6 +173,16 @@ fn site_whose_tasks_go_down_still_counts() {
 }
 
 #[test]
+fn site_that_keeps_crashing_anyway_is_no_witness() {
+    let mut cluster = Cluster::updating_backend(&[]);
+    for task in cluster.live(2) {
+        cluster.report_status(task.id, |status| TaskStatus { failures: 5, ..status });
+    }
+    cluster.run_for(6_000);
+    assert_eq!(cluster.phase(), Some(UpdatePhase::Completed));
+}
+
+#[test]
 fn failure_stands_while_the_node_of_the_site_has_no_session() {
     let mut cluster = Cluster::updating_backend(&one_with_data());
     cluster.visit_for(10_000, |cluster, _| cluster.reaches_only_v2());
