@@ -96,6 +96,7 @@ pub fn judge(view: &ServiceView<'_>, steps: &Steps<'_>, timers: &mut Timers) -> 
         return judge_at_gate(view, steps, &tally, timers);
     }
     match tally {
+        Tally { open: 0, .. } if timers.site_findings().awaits_exits => Judgment::default(),
         Tally { open: 0, stable: 1.., failed: 0, .. } => Verdict::Good.into(),
         Tally { open: 0, stable: 1.., .. } => Verdict::Accepted.into(),
         Tally { open: 0, failed: 1.., .. } => fail(view, RolloutCause::TaskFailed, first_failure(view)),

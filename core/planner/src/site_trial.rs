@@ -4,7 +4,7 @@
 //! time, gives a program time to warm up, and forgives an error that had another cause.
 
 use crate::rechecks::{Witness, witnesses};
-use crate::slots::{ServiceView, SlotView};
+use crate::slots::ServiceView;
 use crate::strategy::Strategy;
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -20,6 +20,8 @@ const WATCH_MS: u64 = 5_000;
 const FIRST_PAUSE_MS: u64 = 5_000;
 /// The time from the first failure to the last try.
 const LAST_TRY_MS: u64 = 45_000;
+/// The longest wait for old tasks that may still have connections.
+const EXIT_MS: u64 = 15_000;
 /// No event tells a service of a site's report.
 const POLL_MS: u64 = 100;
 const PAUSED_POLL_MS: u64 = 2_000;
@@ -33,8 +35,8 @@ pub struct SiteTrial {
     first_failure_ms: Option<u64>,
     was_failing: bool,
     withdrawal: Option<Withdrawal>,
-    /// How many new tasks have had all the traffic without a failure, and since when.
-    clear: Option<(usize, u64)>,
+    /// Since when this traffic has caused no failure.
+    clear: Option<(Traffic, u64)>,
     pub findings: SiteFindings,
 }
 
@@ -55,17 +57,22 @@ pub struct SiteFindings {
     pub is_withdrawn: bool,
     /// No new task is stable yet.
     pub is_unproven: bool,
+    /// The old tasks may stop, but the rollout has to stay open.
+    pub awaits_exits: bool,
     /// Why the version has failed.
     pub failure: Option<String>,
 }
 
 /// The running tasks of the service.
+#[derive(Debug, Clone, Copy)]
 struct Traffic {
     new_tasks: usize,
     /// Old tasks could take the traffic back.
     can_withdraw: bool,
     /// A new task shares its slot with an old one that is not the fallback.
     is_shared: bool,
+    /// A proxy that keeps its connections may not have tried the new tasks yet, and nothing else has.
+    may_bypass_new: bool,
 }
 
 impl SiteTrial {
@@ -92,7 +99,8 @@ impl SiteTrial {
             changes: witnesses.iter().flat_map(Witness::begin_rechecks).collect(),
             awaits_report: !is_heard && service.is_in_update(),
             is_withdrawn: self.withdrawal.is_some() || (!is_heard && traffic.can_withdraw),
-            is_unproven: traffic.new_tasks > 0 && !self.has_passed_watch(now_ms),
+            is_unproven: traffic.new_tasks > 0 && !self.has_been_clear_for(WATCH_MS, now_ms),
+            awaits_exits: traffic.may_bypass_new && !self.has_been_clear_for(WATCH_MS + EXIT_MS, now_ms),
             failure,
         };
     }
@@ -114,7 +122,7 @@ impl SiteTrial {
         self.watch(traffic, broken.is_some(), now_ms);
         let is_excused =
             broken.as_ref().is_some_and(|(witness, _)| witness.lacks_other_backend(state, service));
-        if is_excused || self.has_passed_watch(now_ms) {
+        if is_excused || self.has_been_clear_for(WATCH_MS, now_ms) {
             self.first_failure_ms = None;
         }
         let blamed = broken.filter(|_| !is_excused);
@@ -135,17 +143,17 @@ impl SiteTrial {
         witness.failures().into_iter().find(|failure| !self.foreign_pages.contains(&failure.page))
     }
 
-    /// The watch begins again whenever another new task gets traffic.
+    /// The watch begins again whenever the new tasks get more of the traffic.
     fn watch(&mut self, traffic: &Traffic, is_site_broken: bool, now_ms: u64) {
         self.withdrawal =
             self.withdrawal.filter(|one| traffic.can_withdraw && one.lasts(is_site_broken, now_ms));
         let is_clear = !is_site_broken && self.withdrawal.is_none() && !traffic.is_shared;
-        let unchanged = self.clear.filter(|(tasks, _)| *tasks == traffic.new_tasks);
-        self.clear = is_clear.then(|| unchanged.unwrap_or((traffic.new_tasks, now_ms)));
+        let unchanged = self.clear.filter(|(seen, _)| seen.is_like(traffic));
+        self.clear = is_clear.then(|| unchanged.unwrap_or((*traffic, now_ms)));
     }
 
-    fn has_passed_watch(&self, now_ms: u64) -> bool {
-        self.clear.is_some_and(|(_, since_ms)| now_ms >= since_ms + WATCH_MS)
+    fn has_been_clear_for(&self, duration_ms: u64, now_ms: u64) -> bool {
+        self.clear.is_some_and(|(_, since_ms)| now_ms >= since_ms + duration_ms)
     }
 }
 
@@ -167,15 +175,23 @@ impl Traffic {
         let is_new = |task: &Task| service.container_of(task.version) == service.container();
         let serves = |task: &Task| task.is_running() && !view.is_lost(task);
         let switched = view.wanted.iter().filter(|slot| slot.live().any(|task| serves(task) && is_new(task)));
-        let mut old =
-            switched.clone().flat_map(SlotView::live).filter(|task| serves(task) && !is_new(task)).peekable();
+        let running =
+            switched.clone().flat_map(|slot| slot.tasks.iter().copied()).filter(|task| serves(task));
+        let (new, old): (Vec<&Task>, Vec<&Task>) = running.partition(|task| is_new(task));
+        let is_checked =
+            |task: &&Task| task.status.start.has_health_check || task.status.start.serves.has_responded();
         Self {
             new_tasks: switched.count(),
-            can_withdraw: old.peek().is_some()
+            can_withdraw: old.iter().any(|task| task.wanted)
                 && service.is_in_update()
                 && Strategy::of(view.state, service).is_side_by_side,
-            is_shared: old.any(|task| !task.is_fallback),
+            is_shared: old.iter().any(|task| task.wanted && !task.is_fallback),
+            may_bypass_new: !service.spec.is_site() && !old.is_empty() && !new.iter().any(is_checked),
         }
+    }
+
+    fn is_like(&self, other: &Self) -> bool {
+        self.new_tasks == other.new_tasks && self.may_bypass_new == other.may_bypass_new
     }
 }
 

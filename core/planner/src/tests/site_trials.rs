@@ -87,7 +87,7 @@ fn one_task_of_the_site_is_rechecked_from_before_the_start_until_the_end() {
     let mut cluster = Cluster::updating_backend(&[]);
     cluster.run_for(2_000);
     assert_eq!((cluster.images().as_str(), cluster.rechecked().len()), ("v1 v1 v1", 1));
-    cluster.visit_for(7_000, |_, _| false);
+    cluster.visit_for(12_000, |_, _| false);
     assert_eq!(
         (cluster.outcome(), cluster.rechecked().len()),
         (("v2 v2 v2".into(), UpdatePhase::Completed), 0)
@@ -106,7 +106,7 @@ fn new_version_gets_no_traffic_and_no_credit_while_its_site_is_silent() {
     cluster.visit_for(4_000, |_, _| false);
     assert_eq!((cluster.phase(), cluster.reaches_only_v2()), (Some(UpdatePhase::Updating), true));
     cluster.visit_for(2_000, |_, _| false);
-    assert_eq!(cluster.phase(), Some(UpdatePhase::Completed));
+    assert_eq!(cluster.images(), "v2 v2 v2");
 }
 
 #[test]
@@ -120,6 +120,25 @@ fn version_that_breaks_its_site_gets_three_short_tries() {
     );
     assert!(cluster.message().contains("proxy (port 80 responds with status 500"), "{}", cluster.message());
     assert!(cluster.state.tasks().all(|task| !task.is_live() || !(task.is_fallback || task.is_rechecked)));
+}
+
+#[test]
+fn unchecked_version_is_also_watched_after_the_old_tasks_have_exited() {
+    let mut cluster = Cluster::updating_backend(&[]);
+    cluster.visit_for(MINUTE_MS, |cluster, _| cluster.tasks_with("v1").is_empty());
+    assert_eq!(cluster.outcome(), ("v1 v1 v1".into(), UpdatePhase::RolledBack));
+}
+
+#[test]
+fn version_with_a_health_check_is_watched_once() {
+    let mut cluster = Cluster::updating_backend(&[]);
+    cluster.visit_for(1_000, |_, _| false);
+    for task in cluster.tasks_with("v2") {
+        let start = StartStatus { has_health_check: true, ..task.status.start };
+        cluster.report_status(task.id, |status| TaskStatus { start, ..status });
+    }
+    cluster.visit_for(6_000, |_, _| false);
+    assert_eq!(cluster.phase(), Some(UpdatePhase::Completed));
 }
 
 #[test]
@@ -215,7 +234,7 @@ fn gap_of_another_backend_is_not_held_against_the_update() {
     cluster.report_status(starting, |status| TaskStatus { data: missing, ..status });
     assert_eq!(cluster.visit_for(2 * MINUTE_MS, |cluster, _| lacks_database(cluster)), 2 * MINUTE_MS);
     cluster.report_status(starting, |status| TaskStatus { data: DataStatus::default(), ..status });
-    cluster.visit_for(15_000, |cluster, _| lacks_database(cluster));
+    cluster.visit_for(20_000, |cluster, _| lacks_database(cluster));
     assert_eq!(cluster.phase(), Some(UpdatePhase::Completed));
 }
 
@@ -230,7 +249,7 @@ fn page_that_another_stack_has_broken_holds_up_nobody() {
         cluster.report_serving(task.id, &Serving { listens: true, ..Serving::default() });
     }
     cluster.update_safely(3, other("b2"));
-    cluster.visit_for(7_000, |_, _| true);
+    cluster.visit_for(12_000, |_, _| true);
     assert_eq!([1, 3].map(|n| cluster.service(n).is_good), [false, true]);
     assert_eq!(cluster.service(3).update.unwrap().phase, UpdatePhase::Completed);
 }
