@@ -34,6 +34,7 @@ mod secret;
 pub mod shares;
 pub mod stream;
 mod task;
+mod task_start;
 pub mod v1;
 
 pub use assignment_stream::{AssignmentDecoder, AssignmentEncoder};
