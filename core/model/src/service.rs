@@ -431,14 +431,17 @@ impl Service {
             .filter(|stable| is_unfinished && *stable != self.version)
     }
 
-    /// The stable spec, while an unfinished update with the safe defaults has to keep what that offers.
-    pub fn replaced_spec(&self) -> Option<&StoredSpec> {
+    /// The stable version, while an update with the safe defaults is open or paused. `None` in a rollback.
+    pub fn replaced_version(&self) -> Option<Revision> {
         let is_update =
             self.update.as_ref().is_some_and(|update| !update.phase.is_rollback()) && !self.is_restoring();
-        let has_defaults =
-            self.has_safe_defaults && self.spec.update == UpdateRules::default() && self.spec.canaries == 0;
-        let stable =
-            self.previous.as_ref().filter(|_| is_update && has_defaults && self.stable_version().is_some());
+        self.stable_version().filter(|_| is_update && self.has_safe_defaults)
+    }
+
+    /// The stable spec, while an unfinished update with the safe defaults has to keep what that offers.
+    pub fn replaced_spec(&self) -> Option<&StoredSpec> {
+        let has_no_settings = self.spec.update == UpdateRules::default() && self.spec.canaries == 0;
+        let stable = self.previous.as_ref().filter(|_| has_no_settings && self.replaced_version().is_some());
         stable.map(|stable| &*stable.spec)
     }
 

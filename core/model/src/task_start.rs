@@ -44,7 +44,7 @@ pub struct Recheck {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SiteFailure {
-    /// What the node has asked for, such as `shop.example.com` or `port 8080`.
+    /// Names the probe, as in `shop.example.com` or `port 8080`.
     pub page: String,
     /// `None` without a response.
     pub status: Option<u16>,

@@ -135,6 +135,7 @@ pub fn plan(
     }
     let view = ServiceView::new(state, service, now.wall_ms);
     timers.observe(&view, now);
+    timers.site_trial.observe(&view, now.steady_ms);
     let mut steps = Pass::run(&view, timers, random);
     let judgment = rollout::judge(&view, &steps, timers);
     let hook =

@@ -167,10 +167,7 @@ pub fn end_rechecks(state: &State, site: &Service) -> Option<Vec<TaskChange>> {
 
 /// A paused update counts, because its version would otherwise become the stable one. A rollback has nothing to prove.
 fn replaces_stable_container(service: &Service) -> bool {
-    service.has_safe_defaults
-        && service.update.as_ref().is_some_and(|update| !update.phase.is_rollback())
-        && !service.is_restoring()
-        && service.stable_version().is_some_and(|stable| service.container_of(stable) != service.container())
+    service.replaced_version().is_some_and(|stable| service.container_of(stable) != service.container())
 }
 
 /// True if the open release has a new container for the service, which may not start yet.

@@ -114,9 +114,10 @@ impl SiteTrial {
         now_ms: u64,
     ) -> Option<String> {
         let ServiceView { state, service, .. } = *view;
-        let rolls_back = Strategy::of(state, service).rolls_back;
         // A pause would keep the rest of the release from repairing the site, as after a database has got a new password.
-        let counts = |witness: &Witness<'_>| rolls_back || !witness.awaits_other_update(state, service);
+        let counts = |witness: &Witness<'_>| {
+            Strategy::of(state, service).rolls_back || !witness.awaits_other_update(state, service)
+        };
         let mut failing = witnesses.iter().filter_map(|witness| Some((witness, self.own_failure(witness)?)));
         let broken = failing.find(|(witness, _)| counts(witness));
         self.watch(traffic, broken.is_some(), now_ms);

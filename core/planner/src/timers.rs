@@ -34,7 +34,8 @@ pub struct Timers {
     /// Since when the open run has been waiting only for lost nodes.
     lost_since_ms: Option<u64>,
     pub(crate) memory: MemoryReports,
-    site_trial: SiteTrial,
+    /// Only a plan of the leader advances it.
+    pub(crate) site_trial: SiteTrial,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -83,7 +84,6 @@ impl Timers {
         for seen in timers.tasks.values_mut() {
             seen.own_watch_ms = 0;
         }
-        timers.site_trial = SiteTrial::default();
         timers
     }
 
@@ -116,7 +116,6 @@ impl Timers {
         self.tasks = slots.flat_map(|slot| slot.live()).map(see).collect();
         self.steady_ms = now.steady_ms;
         self.memory.observe(view);
-        self.site_trial.observe(view, now.steady_ms);
     }
 
     pub(crate) fn site_findings(&self) -> &SiteFindings {

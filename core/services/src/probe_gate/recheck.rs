@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use swarm_model::{Recheck, SiteFailure};
 
-/// So many errors in a row are no accident.
+/// A page fails after this many errors in a row.
 const LASTING_ERRORS: u32 = 3;
 /// Visitors get errors too until the node is sure.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(250);

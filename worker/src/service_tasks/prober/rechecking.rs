@@ -4,7 +4,8 @@ use super::{ProbedContainer, with_gate};
 use crate::context::WorkerContext;
 use futures::future::join_all;
 use std::sync::Arc;
-use swarm_services::{Probe, Rechecks};
+use std::time::Duration;
+use swarm_services::{Probe, ProbeFailure, Rechecks};
 use tokio::time::{Instant, sleep};
 
 impl ProbedContainer {
@@ -17,19 +18,28 @@ impl ProbedContainer {
         while let Some(within) = self.with_rechecks(host, |rechecks| rechecks.timeout(probe)) {
             let began = Instant::now();
             let result = self.attempt(probe, within).await;
-            let pause = self.with_rechecks(host, |rechecks| rechecks.note(probe, result, began.elapsed()));
-            sleep(pause.unwrap_or_default()).await;
+            let noted = self.with_rechecks(host, |rechecks| note(rechecks, probe, result, began.elapsed()));
+            let (pause, has_news) = noted.unwrap_or_default();
+            if has_news {
+                host.task_board.note_container_event(&self.id);
+            }
+            sleep(pause).await;
         }
     }
 
-    /// Wakes the task's runner if the report changes.
     fn with_rechecks<T>(&self, host: &WorkerContext, act: impl FnOnce(&mut Rechecks) -> T) -> Option<T> {
-        let report = || with_gate(host, self.task, |gate| gate.rechecks.as_ref().and_then(Rechecks::report));
-        let before = report();
-        let result = with_gate(host, self.task, |gate| gate.rechecks.as_mut().map(act));
-        if report() != before {
-            host.task_board.note_container_event(&self.id);
-        }
-        result
+        with_gate(host, self.task, |gate| gate.rechecks.as_mut().map(act))
     }
+}
+
+/// Returns the pause before the next attempt, and whether the report has changed.
+fn note(
+    rechecks: &mut Rechecks,
+    probe: &Probe,
+    result: Result<(), ProbeFailure>,
+    took: Duration,
+) -> (Duration, bool) {
+    let before = rechecks.report();
+    let pause = rechecks.note(probe, result, took);
+    (pause, rechecks.report() != before)
 }
