@@ -7,7 +7,7 @@
 use alloc::collections::BTreeMap;
 use alloc::string::ToString;
 use alloc::vec::Vec;
-use swarm_model::{FailureAction, NodeState, Recheck, Revision, Service, SiteFailure, Task};
+use swarm_model::{FailureAction, NodeState, Service, SiteFailure, Task};
 use swarm_services::{checks_regressions, is_same_container};
 use swarm_state::{Command, ServiceChange, State, TaskChange};
 
@@ -65,18 +65,10 @@ impl<'s> Witness<'s> {
         if self.tasks.is_empty() {
             return Vec::from([SiteFailure { page: self.site.spec.name.to_string(), status: None }]);
         }
-        self.reports().flat_map(|(_, recheck)| recheck.failures.clone()).collect()
-    }
-
-    /// The oldest version of the site that has visitors and has reported.
-    pub fn version(&self) -> Option<Revision> {
-        self.reports().map(|(version, _)| version).min()
-    }
-
-    /// Visitors do not reach a fallback, which may not fit the new backend.
-    fn reports(&self) -> impl Iterator<Item = (Revision, &'s Recheck)> {
+        // Visitors do not reach a fallback, which may not fit the new backend.
         let reached = self.tasks.iter().filter(|task| task.is_rechecked && !task.is_fallback);
-        reached.filter_map(|task| Some((task.version, task.status.start.recheck.as_ref()?)))
+        let reports = reached.filter_map(|task| task.status.start.recheck.as_ref());
+        reports.flat_map(|recheck| recheck.failures.clone()).collect()
     }
 
     /// True if the site is rechecked for another stack too, as a shared proxy may be.

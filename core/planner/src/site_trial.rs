@@ -10,7 +10,7 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{REGRESSION_CHECK_LABEL, Revision, ServiceId, SiteFailure, Task};
+use swarm_model::{REGRESSION_CHECK_LABEL, Revision, SiteFailure, Task};
 use swarm_services::ProbeFailure;
 use swarm_state::TaskChange;
 
@@ -42,9 +42,6 @@ pub struct SiteTrial {
 
 #[derive(Debug, Clone, Copy)]
 struct Withdrawal {
-    /// The site that has failed, and its version then.
-    site: ServiceId,
-    site_version: Option<Revision>,
     since_ms: u64,
     until_ms: u64,
 }
@@ -123,8 +120,6 @@ impl SiteTrial {
         };
         let mut failing = witnesses.iter().filter_map(|witness| Some((witness, self.own_failure(witness)?)));
         let broken = failing.find(|(witness, _)| counts(witness));
-        self.withdrawal =
-            self.withdrawal.filter(|one| !witnesses.iter().any(|witness| one.is_outdated_by(witness)));
         self.watch(traffic, broken.is_some(), now_ms);
         let is_excused =
             broken.as_ref().is_some_and(|(witness, _)| witness.lacks_other_backend(state, service));
@@ -140,7 +135,7 @@ impl SiteTrial {
             return Some(describe(witness, &failure));
         }
         if traffic.can_withdraw && !was_failing {
-            self.withdrawal = Some(Withdrawal::new(witness, first_ms, now_ms));
+            self.withdrawal = Some(Withdrawal::new(first_ms, now_ms));
         }
         None
     }
@@ -164,19 +159,9 @@ impl SiteTrial {
 }
 
 impl Withdrawal {
-    fn new(witness: &Witness<'_>, first_failure_ms: u64, now_ms: u64) -> Self {
+    fn new(first_failure_ms: u64, now_ms: u64) -> Self {
         let pause_ms = if now_ms == first_failure_ms { FIRST_PAUSE_MS } else { LAST_TRY_MS };
-        Self {
-            site: witness.site.id,
-            site_version: witness.version(),
-            since_ms: now_ms,
-            until_ms: first_failure_ms + pause_ms,
-        }
-    }
-
-    /// A later version of the site may work only with the new tasks.
-    fn is_outdated_by(self, witness: &Witness<'_>) -> bool {
-        witness.site.id == self.site && witness.version() > self.site_version
+        Self { since_ms: now_ms, until_ms: first_failure_ms + pause_ms }
     }
 
     fn lasts(self, is_site_broken: bool, now_ms: u64) -> bool {

@@ -169,20 +169,6 @@ fn new_version_gets_the_traffic_back_if_the_old_one_is_no_better() {
 }
 
 #[test]
-fn new_version_of_the_site_gets_the_new_backend_at_once() {
-    let mut cluster = Cluster::updating_backend(&[]);
-    cluster.visit_for(10_000, |cluster, _| cluster.reaches_only_v2());
-    cluster.update_safely(2, on_network(site("p2", &[("/Name", json!("proxy"))])));
-    cluster.visit_for(500, |_, _| false);
-    assert!(!cluster.reaches_only_v2());
-    for task in cluster.live(2).iter().filter(|task| !task.is_fallback) {
-        cluster.report_serving(task.id, &Serving { http_ports: [80].into(), ..Serving::default() });
-    }
-    cluster.visit_for(1_000, |_, _| false);
-    assert!(cluster.reaches_only_v2());
-}
-
-#[test]
 fn version_with_data_that_breaks_its_site_pauses_until_that_works() {
     let mut cluster = Cluster::updating_backend(&one_with_data());
     cluster.visit_for(44_000, |cluster, _| cluster.reaches_only_v2());
