@@ -34,7 +34,7 @@ pub struct StartStatus {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recheck {
-    /// The pages that have worked since the recheck began.
+    /// The pages that have worked since the recheck began, or just before it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pages: Vec<String>,
     /// Those that no longer do.

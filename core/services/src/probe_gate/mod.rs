@@ -23,11 +23,13 @@ use alloc::string::String;
 use core::time::Duration;
 use evidence::{CANNOT_PROBE_LIMIT, Evidence};
 use probe::Subject;
-use swarm_model::{AssignedTask, HttpsSite, Serving, StartStatus, TaskState};
+use swarm_model::{AssignedTask, HttpsSite, Recheck, Serving, StartStatus, TaskState};
 
 const MAX_DOUBLINGS: u32 = 8;
 /// A rollout keeps the old tasks this long by default.
 const TRIAL: Duration = Duration::from_secs(5);
+/// The leader asks a task for rechecks at most this long after it has become ready, even with an election in between.
+const JUST_READY: Duration = Duration::from_secs(30);
 
 /// Times are from the clock of `TaskHistory`.
 #[derive(Debug, Clone, Default)]
@@ -38,6 +40,8 @@ pub struct ProbeGate {
     serves: Serving,
     has_health_check: bool,
     trial: Trial,
+    /// When the managers' record last said that the task is not running.
+    last_unready: Option<Duration>,
     /// Set while the task is rechecked.
     pub rechecks: Option<Rechecks>,
 }
@@ -73,7 +77,9 @@ impl ProbeGate {
     pub fn observe(&mut self, task: &AssignedTask, running: Option<&str>, check: GateCheck, now: Duration) {
         // The managers' record outlives the daemon, and also covers containers that an older release has started.
         let recorded = &task.status;
-        if recorded.state == TaskState::Running && self.trial == Trial::Ahead {
+        if recorded.state != TaskState::Running {
+            self.last_unready = Some(now);
+        } else if self.trial == Trial::Ahead {
             self.trial = Trial::Until(if self.passed.is_some() { now + TRIAL } else { now });
         }
         if recorded.state == TaskState::Running
@@ -119,6 +125,14 @@ impl ProbeGate {
             self.trial = Trial::Failed;
         }
         has_relapsed
+    }
+
+    /// `recorded` is the managers' record, which outlasts a restart of the daemon. A page with which the task has only just become ready
+    /// counts as working, because its backend may change before the first recheck.
+    pub fn begin_rechecks(&mut self, probes: &[Probe], recorded: Option<&Recheck>, now: Duration) {
+        let is_just_ready = self.last_unready.is_some_and(|last| now < last + JUST_READY);
+        self.rechecks =
+            Some(Rechecks::new(probes, recorded, |probe| is_just_ready && self.has_served(probe)));
     }
 
     /// The gate's part of the task's status.

@@ -1,4 +1,4 @@
-//! Follows the responses of a running site while a service behind it is updated. Only what has worked since the recheck began can fail.
+//! Follows the responses of a running site while a service behind it is updated. Only a page that has worked can fail.
 
 use super::probe::{Probe, ProbeFailure};
 use alloc::vec::Vec;
@@ -25,6 +25,8 @@ pub struct Rechecks {
 struct Page {
     probe: Probe,
     has_result: bool,
+    /// Before the recheck began.
+    has_just_worked: bool,
     /// How long its first good response took.
     usual: Option<Duration>,
     errors: u32,
@@ -32,14 +34,18 @@ struct Page {
 }
 
 impl Rechecks {
-    /// `recorded` is the managers' record, which outlasts a restart of the daemon.
-    pub fn new(probes: &[Probe], recorded: Option<&Recheck>) -> Self {
-        Self { pages: probes.iter().map(|probe| Page::new(probe, recorded)).collect() }
+    pub(super) fn new(
+        probes: &[Probe],
+        recorded: Option<&Recheck>,
+        has_just_worked: impl Fn(&Probe) -> bool,
+    ) -> Self {
+        Self {
+            pages: probes.iter().map(|probe| Page::new(probe, recorded, has_just_worked(probe))).collect(),
+        }
     }
 
     pub fn timeout(&self, probe: &Probe) -> Duration {
-        let usual = self.pages.iter().find(|page| page.probe == *probe).and_then(|page| page.usual);
-        usual.map_or(FIRST_TIMEOUT, |usual| LEAST_TIMEOUT.max(usual * SLOWDOWN))
+        self.pages.iter().find(|page| page.probe == *probe).map_or(FIRST_TIMEOUT, Page::timeout)
     }
 
     /// Returns the pause before the probe's next attempt.
@@ -50,7 +56,7 @@ impl Rechecks {
 
     /// `None` until it is known of each page whether it works.
     pub fn report(&self) -> Option<Recheck> {
-        let have_worked = self.pages.iter().filter(|page| page.usual.is_some());
+        let have_worked = self.pages.iter().filter(|page| page.has_just_worked || page.usual.is_some());
         let recheck = Recheck {
             pages: have_worked.clone().map(|page| page.probe.page()).collect(),
             failures: have_worked.filter_map(Page::failure).collect(),
@@ -60,16 +66,26 @@ impl Rechecks {
 }
 
 impl Page {
-    fn new(probe: &Probe, recorded: Option<&Recheck>) -> Self {
+    fn new(probe: &Probe, recorded: Option<&Recheck>, has_just_worked: bool) -> Self {
         let page = probe.page();
         let failure =
             recorded.and_then(|recheck| recheck.failures.iter().find(|failure| failure.page == page));
         Self {
             probe: probe.clone(),
             has_result: recorded.is_some(),
+            has_just_worked,
             usual: recorded.filter(|recheck| recheck.pages.contains(&page)).map(|_| Duration::ZERO),
             errors: failure.map_or(0, |_| LASTING_ERRORS),
             status: failure.and_then(|failure| failure.status),
+        }
+    }
+
+    fn timeout(&self) -> Duration {
+        match self.usual {
+            Some(usual) => LEAST_TIMEOUT.max(usual * SLOWDOWN),
+            // The page may have needed all the time that the gate allows.
+            None if self.has_just_worked => Probe::timeout(Duration::ZERO),
+            None => FIRST_TIMEOUT,
         }
     }
 
@@ -123,7 +139,7 @@ mod tests {
             (vec![Ok(()), Err(TimedOut)], Some(vec![None])),
         ] {
             let probes = probes();
-            let mut rechecks = Rechecks::new(&probes, None);
+            let mut rechecks = Rechecks::new(&probes, None, |_| false);
             rechecks.note(&probes[1], Ok(()), QUICK);
             for result in &results {
                 rechecks.note(&probes[0], *result, QUICK);
@@ -133,9 +149,20 @@ mod tests {
     }
 
     #[test]
+    fn page_that_has_just_worked_can_fail_at_once() {
+        let probes = probes();
+        let mut rechecks = Rechecks::new(&probes, None, |probe| *probe == probes[0]);
+        assert_eq!(Vec::from_iter(probes.iter().map(|probe| rechecks.timeout(probe).as_secs())), [15, 5]);
+        for probe in &probes {
+            rechecks.note(probe, Err(TimedOut), QUICK);
+        }
+        assert_eq!(statuses(&rechecks), Some(vec![None]));
+    }
+
+    #[test]
     fn slow_page_gets_more_time() {
         let probes = probes();
-        let mut rechecks = Rechecks::new(&probes, None);
+        let mut rechecks = Rechecks::new(&probes, None, |_| false);
         rechecks.note(&probes[0], Ok(()), QUICK);
         rechecks.note(&probes[1], Ok(()), Duration::from_secs(4));
         assert_eq!(Vec::from_iter(probes.iter().map(|probe| rechecks.timeout(probe).as_secs())), [3, 12]);
@@ -144,11 +171,11 @@ mod tests {
     #[test]
     fn what_has_worked_or_failed_outlasts_a_restart_of_the_daemon() {
         let probes = probes();
-        let mut before = Rechecks::new(&probes, None);
+        let mut before = Rechecks::new(&probes, None, |_| false);
         before.note(&probes[0], Ok(()), QUICK);
         before.note(&probes[1], Ok(()), QUICK);
         before.note(&probes[0], Err(TimedOut), QUICK);
-        let mut after = Rechecks::new(&probes, before.report().as_ref());
+        let mut after = Rechecks::new(&probes, before.report().as_ref(), |_| false);
         assert_eq!(after.report(), before.report());
         after.note(&probes[1], Err(TimedOut), QUICK);
         assert_eq!(statuses(&after), Some(vec![None, None]));

@@ -316,3 +316,17 @@ fn unusual_tls_port_gets_a_request_only_if_its_client_offers_http() {
         [false, true, true]
     );
 }
+
+#[test]
+fn page_with_which_a_task_has_just_become_ready_counts_in_its_recheck() {
+    let all = probes(&["a.test:80"]);
+    for (seconds, failures) in [(1, 1), (60, 0)] {
+        let mut node = Node::default();
+        node.step("a", HEALTHY, 0);
+        let gate = &mut node.history.probe_gate;
+        gate.note_served(&all[0]);
+        gate.begin_rechecks(&all, None, Duration::from_secs(seconds));
+        gate.rechecks.as_mut().unwrap().note(&all[0], Err(ProbeFailure::TimedOut), Duration::ZERO);
+        assert_eq!(gate.findings().recheck.unwrap().failures.len(), failures);
+    }
+}

@@ -16,7 +16,7 @@ use std::time::Duration;
 use swarm_engine::api::ContainerDetails;
 use swarm_model::{AssignedTask, TaskId};
 use swarm_netns::NetNs;
-use swarm_services::{OpenPort, Probe, ProbeFailure, ProbeGate, Rechecks, is_gated};
+use swarm_services::{OpenPort, Probe, ProbeFailure, ProbeGate, is_gated};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{Instant, sleep, timeout};
@@ -87,8 +87,8 @@ impl Prober {
         };
         if self.recheck.as_ref().is_none_or(|(id, _)| *id != container.id) {
             let probes = Probe::to_recheck(task, &container.probes);
-            let rechecks = Rechecks::new(&probes, task.status.start.recheck.as_ref());
-            with_gate(host, task.id, |gate| gate.rechecks = Some(rechecks));
+            let recorded = task.status.start.recheck.as_ref();
+            with_gate(host, task.id, |gate| gate.begin_rechecks(&probes, recorded, host.task_board.now()));
             let repeating = tokio::spawn(container.clone().recheck(host.clone(), probes));
             self.recheck = Some((container.id.clone(), AbortOnDropHandle::new(repeating)));
         }
