@@ -12,7 +12,7 @@
 //!    one `budget`. The `strategy` of a rollout may be to replace all tasks `side_by_side`. `place` and `choose` find the nodes. `drain_order` stops the tasks that get none.
 //! 4. `hook`: whether a `pre_start` step begins or has ended.
 //! 5. `rollout`: whether the current version is stable or has failed, from the `status` of each slot. A backend also has to pass
-//!    its `site_trial`, for which the sites in front of it get `rechecks`.
+//!    its `site_trial`, for which the sites in front of it get `rechecks`. A site that changes meanwhile is in a `joint_update`.
 //!
 //! A scheduled job has `runs` instead of rollouts. `rebalance` chooses tasks for `replace` to move. `certificates` decides when to
 //! order the certificates of sites, and `image_cleanup` when to remove unused images. `release` has `swarm_release` decide for the leader.
@@ -43,6 +43,7 @@ mod gate;
 mod grace;
 mod hook;
 mod image_cleanup;
+mod joint_update;
 mod load;
 mod lost;
 mod memory;
@@ -64,6 +65,7 @@ mod rollout;
 mod room;
 mod runs;
 mod side_by_side;
+mod site_findings;
 mod site_gap;
 mod site_trial;
 mod slot_version;
@@ -135,7 +137,7 @@ pub fn plan(
     }
     let view = ServiceView::new(state, service, now.wall_ms);
     timers.observe(&view, now);
-    timers.site_trial.observe(&view, now.steady_ms);
+    timers.observe_sites(&view);
     let mut steps = Pass::run(&view, timers, random);
     let judgment = rollout::judge(&view, &steps, timers);
     let hook =

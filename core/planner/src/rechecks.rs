@@ -1,13 +1,14 @@
-//! Chooses the sites that are probed again while a service behind them is updated, and reads their reports. `site_trial` draws the
-//! conclusions.
+//! Chooses the sites that are probed again while a service behind them is updated, and reads their reports. `site_trial` and
+//! `joint_update` draw the conclusions.
 //!
 //! A node cannot ask a program such as php-fpm whether it works, but it can ask the web server in front of it. The plan of the updated
 //! service begins these rechecks, and that of the site ends them.
 
 use alloc::collections::BTreeMap;
-use alloc::string::ToString;
+use alloc::format;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{FailureAction, NodeState, Service, SiteFailure, Task};
+use swarm_model::{FailureAction, NodeState, REGRESSION_CHECK_LABEL, Recheck, Service, SiteFailure, Task};
 use swarm_services::{checks_regressions, is_same_container};
 use swarm_state::{Command, ServiceChange, State, TaskChange};
 
@@ -48,6 +49,18 @@ impl<'s> Witness<'s> {
         (!by_version.is_empty()).then(|| Self { site, tasks: by_version.into_values().collect() })
     }
 
+    /// A site that is rechecked while its own update is open.
+    pub fn of_own_update(state: &'s State, site: &'s Service) -> Option<Self> {
+        let is_rechecked = has_open_update(site) && state.tasks_of(&site.id).any(|task| task.is_rechecked);
+        is_rechecked.then(|| Self::of(state, site, site)).flatten()
+    }
+
+    /// Returns the site's current version, and the others.
+    pub fn split_by_version(&self) -> (Self, Self) {
+        let (new, old) = self.tasks.iter().partition(|task| task.version == self.site.version);
+        (Self { site: self.site, tasks: new }, Self { site: self.site, tasks: old })
+    }
+
     pub fn begin_rechecks(&self) -> impl Iterator<Item = TaskChange> {
         let idle = self.tasks.iter().filter(|task| !task.is_rechecked);
         idle.map(|task| TaskChange::SetRechecked(task.id, true))
@@ -55,20 +68,44 @@ impl<'s> Witness<'s> {
 
     /// True if the leader would learn of a failure.
     pub fn is_heard(&self, state: &State) -> bool {
-        let reports = |task: &&Task| {
-            task.is_rechecked && task.status.start.recheck.is_some() && is_connected(state, task)
-        };
+        let reports = |task: &&Task| report(task).is_some() && is_connected(state, task);
         self.tasks.is_empty() || self.tasks.iter().any(reports)
+    }
+
+    /// True if visitors reach a version whose first report is still due.
+    pub fn has_unchecked_version(&self) -> bool {
+        self.reached().any(|task| report(task).is_none())
     }
 
     pub fn failures(&self) -> Vec<SiteFailure> {
         if self.tasks.is_empty() {
             return Vec::from([SiteFailure { page: self.site.spec.name.to_string(), status: None }]);
         }
-        // Visitors do not reach a fallback, which may not fit the new backend.
-        let reached = self.tasks.iter().filter(|task| task.is_rechecked && !task.is_fallback);
-        let reports = reached.filter_map(|task| task.status.start.recheck.as_ref());
-        reports.flat_map(|recheck| recheck.failures.clone()).collect()
+        self.reached().filter_map(report).flat_map(|recheck| recheck.failures.clone()).collect()
+    }
+
+    /// Visitors do not reach a fallback, which may not fit the new backend.
+    pub fn reached(&self) -> impl Iterator<Item = &'s Task> {
+        self.tasks.iter().copied().filter(|task| !task.is_fallback)
+    }
+
+    /// Also those of a fallback.
+    pub fn reported_failures(&self) -> impl Iterator<Item = &'s SiteFailure> {
+        self.tasks.iter().copied().filter_map(report).flat_map(|recheck| &recheck.failures)
+    }
+
+    pub fn serves(&self, page: &str) -> bool {
+        self.tasks.iter().copied().filter_map(report).any(|recheck| {
+            recheck.pages.iter().any(|one| one == page) && recheck.failures.iter().all(|one| one.page != page)
+        })
+    }
+
+    /// Has no colon, which would hide the rest from viewers.
+    pub fn describe(&self, failure: &SiteFailure) -> String {
+        let site = &self.site.spec.name;
+        format!(
+            "errors in the site {site} ({failure}, unlike before); if this is intended, set the service label {REGRESSION_CHECK_LABEL}=false"
+        )
     }
 
     /// True if the site is rechecked for another stack too, as a shared proxy may be.
@@ -103,6 +140,10 @@ impl<'s> Witness<'s> {
             state.services().filter(|other| other.id != backend.id && other.stack == backend.stack);
         others.any(|other| will_be_replaced(state, other) && is_checked(other))
     }
+}
+
+fn report(task: &Task) -> Option<&Recheck> {
+    task.status.start.recheck.as_ref().filter(|_| task.is_rechecked)
 }
 
 /// For a site without a running task. It may have failed during its recheck, or its new version may not work with the backend's.
@@ -143,6 +184,21 @@ pub fn witnesses<'s>(state: &'s State, service: &Service) -> Vec<Witness<'s>> {
     if is_checked { Witness::all_for(state, service) } else { Vec::new() }
 }
 
+/// The services of its own stack whose updates the site has to judge.
+pub fn backends_of<'s>(state: &'s State, site: &'s Service) -> impl Iterator<Item = &'s Service> {
+    let own = state.services().filter(|other| other.stack == site.stack);
+    own.filter(|other| state.may_site_call(site, other) && needs_witnesses(state, other))
+}
+
+/// True if a new task runs beside the old one of its slot, which may get the traffic back.
+pub fn is_on_trial(state: &State, backend: &Service) -> bool {
+    let runs = |task: &&Task| task.is_live() && task.is_running();
+    let has_predecessor = |new: &Task| {
+        state.tasks_in(&backend.id, new.slot_id()).filter(runs).any(|task| task.version != new.version)
+    };
+    has_open_update(backend) && state.tasks_of(&backend.id).filter(runs).any(has_predecessor)
+}
+
 /// A site that has stopped working during the service's unfinished update.
 pub fn broken_site<'s>(state: &'s State, service: &Service) -> Option<(&'s Service, SiteFailure)> {
     witnesses(state, service)
@@ -162,7 +218,11 @@ pub fn end_rechecks(state: &State, site: &Service) -> Option<Vec<TaskChange>> {
     let needs_them = |other: &Service| {
         is_changing(other) && state.may_site_call(site, other) && needs_witnesses(state, other)
     };
-    (changes.is_empty() || !state.services().any(needs_them)).then_some(changes)
+    (changes.is_empty() || !(has_open_update(site) || state.services().any(needs_them))).then_some(changes)
+}
+
+fn has_open_update(service: &Service) -> bool {
+    service.is_in_update() && replaces_stable_container(service)
 }
 
 /// A paused update counts, because its version would otherwise become the stable one. A rollback has nothing to prove.

@@ -20,7 +20,7 @@ use crate::place::Placer;
 use crate::prerequisites::check_prerequisites;
 use crate::rebalance::FailingNodes;
 use crate::side_by_side::{Fit, SideBySide, is_any_on_trial, is_only_running, is_room_borrowed, may_any_fit};
-use crate::site_trial::SiteFindings;
+use crate::site_findings::SiteFindings;
 use crate::slots::ServiceView;
 use crate::steps::Steps;
 use crate::target::Target;

@@ -4,26 +4,21 @@
 //! time, gives a program time to warm up, and forgives an error that had another cause.
 
 use crate::rechecks::{Witness, witnesses};
+use crate::site_findings::{LAST_TRY_MS, POLL_MS, SiteFindings, WATCH_MS};
 use crate::slots::ServiceView;
 use crate::strategy::Strategy;
 use alloc::collections::BTreeSet;
-use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{REGRESSION_CHECK_LABEL, Revision, SiteFailure, Task};
+use swarm_model::{Revision, ServiceId, SiteFailure, Task};
 use swarm_services::ProbeFailure;
-use swarm_state::TaskChange;
 
-/// The sites have to work for this long with only the new tasks.
-const WATCH_MS: u64 = 5_000;
-/// The pause before the second try. A site that has not recovered by then is no better off with the old tasks.
-const FIRST_PAUSE_MS: u64 = 5_000;
-/// The time from the first failure to the last try.
-const LAST_TRY_MS: u64 = 45_000;
+/// Reports lag behind a switch of the traffic, so each version gets this long to repair a site. It is also the pause before the second try.
+const TURN_MS: u64 = 5_000;
+/// The time for a site's first report. Its new version may need the new tasks, so they keep the traffic until then.
+const REPORT_MS: u64 = 1_500;
 /// The longest wait for old tasks that may still have connections.
 const EXIT_MS: u64 = 15_000;
-/// No event tells a service of a site's report.
-const POLL_MS: u64 = 100;
 const PAUSED_POLL_MS: u64 = 2_000;
 
 /// Times are from the leader's steady clock. A new leader begins the trial again.
@@ -33,11 +28,12 @@ pub struct SiteTrial {
     /// The pages that the update of another stack had broken before this one began.
     foreign_pages: BTreeSet<String>,
     first_failure_ms: Option<u64>,
-    was_failing: bool,
+    unheard_since_ms: Option<u64>,
     withdrawal: Option<Withdrawal>,
+    /// A site was failing when the last withdrawal ended. Until this time, that may be the old version's fault.
+    grace_until_ms: Option<u64>,
     /// Since when this traffic has caused no failure.
     clear: Option<(Traffic, u64)>,
-    pub findings: SiteFindings,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -46,27 +42,12 @@ struct Withdrawal {
     until_ms: u64,
 }
 
-/// The default is for an update that no site can judge.
-#[derive(Debug, Clone, Default)]
-pub struct SiteFindings {
-    pub due_in_ms: Option<u64>,
-    pub changes: Vec<TaskChange>,
-    /// Some site has yet to say what works, so the old tasks stay untouched.
-    pub awaits_report: bool,
-    /// The new tasks are the fallback of the old ones.
-    pub is_withdrawn: bool,
-    /// No new task is stable yet.
-    pub is_unproven: bool,
-    /// The old tasks may stop, but the rollout has to stay open.
-    pub awaits_exits: bool,
-    /// Why the version has failed.
-    pub failure: Option<String>,
-}
-
 /// The running tasks of the service.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 struct Traffic {
     new_tasks: usize,
+    /// The versions of the sites that get visitors.
+    callers: Vec<(ServiceId, Revision)>,
     /// Old tasks could take the traffic back.
     can_withdraw: bool,
     /// A new task shares its slot with an old one that is not the fallback.
@@ -76,12 +57,12 @@ struct Traffic {
 }
 
 impl SiteTrial {
-    pub fn observe(&mut self, view: &ServiceView<'_>, now_ms: u64) {
+    pub fn observe(&mut self, view: &ServiceView<'_>, now_ms: u64) -> SiteFindings {
         let ServiceView { state, service, .. } = *view;
         let witnesses = witnesses(state, service);
         if witnesses.is_empty() {
             *self = Self::default();
-            return;
+            return SiteFindings::default();
         }
         if self.container != service.container() {
             *self = Self {
@@ -90,19 +71,21 @@ impl SiteTrial {
                 ..Self::default()
             };
         }
-        let traffic = Traffic::of(view);
+        let traffic = Traffic::of(view, &witnesses);
         let failure = self.follow(view, &witnesses, &traffic, now_ms);
         let is_heard = witnesses.iter().all(|witness| witness.is_heard(state));
-        self.clear = self.clear.filter(|_| is_heard);
-        self.findings = SiteFindings {
+        self.unheard_since_ms = (!is_heard).then(|| self.unheard_since_ms.unwrap_or(now_ms));
+        let is_silent = self.unheard_since_ms.is_some_and(|since_ms| now_ms >= since_ms + REPORT_MS);
+        self.clear.take_if(|_| !is_heard || witnesses.iter().any(Witness::has_unchecked_version));
+        SiteFindings {
             due_in_ms: Some(if service.is_in_update() { POLL_MS } else { PAUSED_POLL_MS }),
             changes: witnesses.iter().flat_map(Witness::begin_rechecks).collect(),
             awaits_report: !is_heard && service.is_in_update(),
-            is_withdrawn: self.withdrawal.is_some() || (!is_heard && traffic.can_withdraw),
+            is_withdrawn: self.withdrawal.is_some() || (is_silent && traffic.can_withdraw),
             is_unproven: traffic.new_tasks > 0 && !self.has_been_clear_for(WATCH_MS, now_ms),
             awaits_exits: traffic.may_bypass_new && !self.has_been_clear_for(WATCH_MS + EXIT_MS, now_ms),
             failure,
-        };
+        }
     }
 
     /// Returns the reason once the version has failed.
@@ -120,21 +103,21 @@ impl SiteTrial {
         };
         let mut failing = witnesses.iter().filter_map(|witness| Some((witness, self.own_failure(witness)?)));
         let broken = failing.find(|(witness, _)| counts(witness));
+        self.end_withdrawal(witnesses, traffic, broken.is_some(), now_ms);
         self.watch(traffic, broken.is_some(), now_ms);
         let is_excused =
             broken.as_ref().is_some_and(|(witness, _)| witness.lacks_other_backend(state, service));
         if is_excused || self.has_been_clear_for(WATCH_MS, now_ms) {
             self.first_failure_ms = None;
         }
-        let blamed = broken.filter(|_| !is_excused);
-        let was_failing = core::mem::replace(&mut self.was_failing, blamed.is_some());
-        let (witness, failure) = blamed.filter(|_| traffic.new_tasks > 0 && self.withdrawal.is_none())?;
+        let is_trying = traffic.new_tasks > 0 && self.withdrawal.is_none() && self.grace_until_ms.is_none();
+        let (witness, failure) = broken.filter(|_| is_trying && !is_excused)?;
         let first_ms = *self.first_failure_ms.get_or_insert(now_ms);
         let limit_ms = if traffic.can_withdraw { LAST_TRY_MS } else { limit_ms(&failure) };
         if now_ms >= first_ms + limit_ms && !witness.is_starting() {
-            return Some(describe(witness, &failure));
+            return Some(witness.describe(&failure));
         }
-        if traffic.can_withdraw && !was_failing {
+        if traffic.can_withdraw {
             self.withdrawal = Some(Withdrawal::new(first_ms, now_ms));
         }
         None
@@ -144,34 +127,51 @@ impl SiteTrial {
         witness.failures().into_iter().find(|failure| !self.foreign_pages.contains(&failure.page))
     }
 
-    /// The watch begins again whenever the new tasks get more of the traffic.
+    /// While a site works with neither version, they take turns. It may be starting, and need either one to become ready.
+    fn end_withdrawal(
+        &mut self,
+        witnesses: &[Witness<'_>],
+        traffic: &Traffic,
+        is_site_broken: bool,
+        now_ms: u64,
+    ) {
+        if self.withdrawal.is_some_and(|one| !traffic.can_withdraw || !one.lasts(is_site_broken, now_ms)) {
+            self.withdrawal = None;
+            self.grace_until_ms = Some(now_ms + TURN_MS);
+        }
+        // A site's fallback counts, because it may be the version that works with the new tasks.
+        let mut reported = witnesses.iter().flat_map(Witness::reported_failures);
+        let is_any_failing =
+            is_site_broken || reported.any(|failure| !self.foreign_pages.contains(&failure.page));
+        self.grace_until_ms.take_if(|until_ms| now_ms >= *until_ms || !is_any_failing);
+    }
+
+    /// The watch begins again whenever the new tasks get more of the traffic, or other callers.
     fn watch(&mut self, traffic: &Traffic, is_site_broken: bool, now_ms: u64) {
-        self.withdrawal =
-            self.withdrawal.filter(|one| traffic.can_withdraw && one.lasts(is_site_broken, now_ms));
         let is_clear = !is_site_broken && self.withdrawal.is_none() && !traffic.is_shared;
-        let unchanged = self.clear.filter(|(seen, _)| seen.is_like(traffic));
-        self.clear = is_clear.then(|| unchanged.unwrap_or((*traffic, now_ms)));
+        let unchanged = self.clear.take().filter(|(seen, _)| seen.is_like(traffic));
+        self.clear = is_clear.then(|| unchanged.unwrap_or_else(|| (traffic.clone(), now_ms)));
     }
 
     fn has_been_clear_for(&self, duration_ms: u64, now_ms: u64) -> bool {
-        self.clear.is_some_and(|(_, since_ms)| now_ms >= since_ms + duration_ms)
+        self.clear.as_ref().is_some_and(|(_, since_ms)| now_ms >= since_ms + duration_ms)
     }
 }
 
 impl Withdrawal {
     fn new(first_failure_ms: u64, now_ms: u64) -> Self {
-        let pause_ms = if now_ms == first_failure_ms { FIRST_PAUSE_MS } else { LAST_TRY_MS };
-        Self { since_ms: now_ms, until_ms: first_failure_ms + pause_ms }
+        let next_try_ms = if now_ms == first_failure_ms { now_ms } else { first_failure_ms + LAST_TRY_MS };
+        Self { since_ms: now_ms, until_ms: next_try_ms.max(now_ms + TURN_MS) }
     }
 
     fn lasts(self, is_site_broken: bool, now_ms: u64) -> bool {
-        let is_futile = is_site_broken && now_ms >= self.since_ms + FIRST_PAUSE_MS;
+        let is_futile = is_site_broken && now_ms >= self.since_ms + TURN_MS;
         now_ms < self.until_ms && !is_futile
     }
 }
 
 impl Traffic {
-    fn of(view: &ServiceView<'_>) -> Self {
+    fn of(view: &ServiceView<'_>, witnesses: &[Witness<'_>]) -> Self {
         let service = view.service;
         let is_new = |task: &Task| service.container_of(task.version) == service.container();
         let serves = |task: &Task| task.is_running() && !view.is_lost(task);
@@ -181,8 +181,10 @@ impl Traffic {
         let (new, old): (Vec<&Task>, Vec<&Task>) = running.partition(|task| is_new(task));
         let is_checked =
             |task: &&Task| task.status.start.has_health_check || task.status.start.serves.has_responded();
+        let callers = witnesses.iter().flat_map(Witness::reached);
         Self {
             new_tasks: switched.count(),
+            callers: callers.map(|task| (task.service, task.version)).collect(),
             can_withdraw: old.iter().any(|task| task.wanted)
                 && service.is_in_update()
                 && Strategy::of(view.state, service).is_side_by_side,
@@ -192,7 +194,9 @@ impl Traffic {
     }
 
     fn is_like(&self, other: &Self) -> bool {
-        self.new_tasks == other.new_tasks && self.may_bypass_new == other.may_bypass_new
+        self.new_tasks == other.new_tasks
+            && self.callers == other.callers
+            && self.may_bypass_new == other.may_bypass_new
     }
 }
 
@@ -208,12 +212,4 @@ fn foreign_pages(view: &ServiceView<'_>, witnesses: &[Witness<'_>]) -> BTreeSet<
 fn limit_ms(failure: &SiteFailure) -> u64 {
     let limit = failure.status.map_or(ProbeFailure::TimedOut, ProbeFailure::ServerError).limit();
     u64::try_from(limit.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// Has no colon, which would hide the rest from viewers.
-fn describe(witness: &Witness<'_>, failure: &SiteFailure) -> String {
-    let site = &witness.site.spec.name;
-    format!(
-        "errors in the site {site} ({failure}, unlike before); if this is intended, set the service label {REGRESSION_CHECK_LABEL}=false"
-    )
 }

@@ -12,6 +12,7 @@ mod duties;
 mod graces;
 mod hooks;
 mod image_cleanup;
+mod joint_updates;
 mod lost;
 mod missing_data;
 mod move_results;
@@ -66,6 +67,8 @@ struct Cluster {
     broken_nodes: Vec<NodeId>,
     /// The image of tasks with this template cannot be pulled.
     missing: &'static str,
+    /// No task becomes ready by itself.
+    leaves_starts_to_test: bool,
     timers: BTreeMap<ServiceId, Timers>,
 }
 
@@ -88,6 +91,7 @@ impl Cluster {
             broken: "none",
             broken_nodes: Vec::new(),
             missing: "none",
+            leaves_starts_to_test: false,
             timers: BTreeMap::new(),
         };
         let settings = ClusterSettings::with_defaults(
@@ -288,7 +292,9 @@ impl Cluster {
                     TaskState::Starting if task.is_held => {
                         self.report_status(task.id, |status| TaskStatus { is_prepared: true, ..status })
                     }
-                    TaskState::Starting => self.report(task.id, TaskState::Running),
+                    TaskState::Starting if !self.leaves_starts_to_test => {
+                        self.report(task.id, TaskState::Running)
+                    }
                     _ => continue,
                 }
                 acted = true;

@@ -3,8 +3,10 @@
 //! The times in records come from the wall clocks of several managers, which differ and can jump. So the leader measures on its own
 //! steady clock, and uses a recorded time only for a task that was running before it first looked.
 
+use crate::joint_update::JointUpdate;
 use crate::memory::MemoryReports;
-use crate::site_trial::{SiteFindings, SiteTrial};
+use crate::site_findings::SiteFindings;
+use crate::site_trial::SiteTrial;
 use crate::slots::ServiceView;
 use alloc::collections::BTreeMap;
 use swarm_model::{JobRun, Revision, Task, TaskId};
@@ -34,8 +36,9 @@ pub struct Timers {
     /// Since when the open run has been waiting only for lost nodes.
     lost_since_ms: Option<u64>,
     pub(crate) memory: MemoryReports,
-    /// Only a plan of the leader advances it.
-    pub(crate) site_trial: SiteTrial,
+    site_trial: SiteTrial,
+    joint_update: JointUpdate,
+    site_findings: SiteFindings,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -118,8 +121,14 @@ impl Timers {
         self.memory.observe(view);
     }
 
+    /// Only a plan of the leader calls this, after `observe`.
+    pub(crate) fn observe_sites(&mut self, view: &ServiceView<'_>) {
+        let as_backend = self.site_trial.observe(view, self.steady_ms);
+        self.site_findings = as_backend.and(self.joint_update.observe(view, self.steady_ms));
+    }
+
     pub(crate) fn site_findings(&self) -> &SiteFindings {
-        &self.site_trial.findings
+        &self.site_findings
     }
 
     fn has_changed(&self, task: &Task) -> bool {

@@ -7,32 +7,42 @@ use serde_json::{Value, json};
 
 type Changes<'a> = &'a [(&'a str, Value)];
 
-fn on_network(spec: StoredSpec) -> StoredSpec {
+pub(super) fn on_network(spec: StoredSpec) -> StoredSpec {
     StoredSpec {
         networks: vec![ServiceNetwork { network: id(7), aliases: Vec::new(), macvlan: None }],
         ..spec
     }
 }
 
-fn backend(image: &str, changes: Changes<'_>) -> StoredSpec {
+pub(super) fn backend(image: &str, changes: Changes<'_>) -> StoredSpec {
     on_network(site(image, &[&[("/EndpointSpec", json!({}))], changes].concat()))
 }
 
-fn one_with_data() -> [(&'static str, Value); 2] {
+fn proxy(image: &str) -> StoredSpec {
+    on_network(site(image, &[("/Name", json!("proxy"))]))
+}
+
+pub(super) fn one_with_data() -> [(&'static str, Value); 2] {
     [bind_mount(), ("/Mode/Replicated/Replicas", json!(1))]
 }
 
 impl Cluster {
-    /// The update to v2 has begun, and the site has not been asked yet.
-    fn updating_backend(changes: Changes<'_>) -> Self {
+    /// The backend runs v1.
+    pub(super) fn with_backend(changes: Changes<'_>, proxy: StoredSpec) -> Self {
         let mut cluster = Self::new();
         cluster.create_network(7, NetworkSpec::new("back".parse().unwrap(), Driver::Overlay));
         cluster.create(1, backend("v1", changes));
-        cluster.create(2, on_network(site("p1", &[("/Name", json!("proxy"))])));
+        cluster.create(2, proxy);
         cluster.run_for(MINUTE_MS);
         for task in cluster.live(1) {
             cluster.report_serving(task.id, &Serving { listens: true, ..Serving::default() });
         }
+        cluster
+    }
+
+    /// The update to v2 has begun, and the site has not been asked yet.
+    fn updating_backend(changes: Changes<'_>) -> Self {
+        let mut cluster = Self::with_backend(changes, proxy("p1"));
         for task in cluster.live(2) {
             cluster.report_serving(task.id, &Serving { http_ports: [80].into(), ..Serving::default() });
         }
@@ -49,18 +59,20 @@ impl Cluster {
         is_reached("v2") && !is_reached("v1")
     }
 
+    fn report_page(&mut self, task: &Task, fails: bool) {
+        let failure = fails.then(|| SiteFailure { page: "port 80".into(), status: Some(500) });
+        let recheck = Some(Recheck { pages: vec!["port 80".into()], failures: Vec::from_iter(failure) });
+        let start = StartStatus { recheck, ..task.status.start.clone() };
+        self.report_status(task.id, |status| TaskStatus { start, ..status });
+    }
+
     /// The site reports twice a second. `is_broken` also gets the time. Returns how long visitors got errors.
     fn visit_for(&mut self, ms: u64, is_broken: impl Fn(&Self, u64) -> bool) -> u64 {
         let mut broken_ms = 0;
         for at_ms in (0..ms).step_by(500) {
-            let failure =
-                is_broken(self, at_ms).then(|| SiteFailure { page: "port 80".into(), status: Some(500) });
-            broken_ms += if failure.is_some() { 500 } else { 0 };
-            let recheck = Some(Recheck { failures: Vec::from_iter(failure), ..Recheck::default() });
-            for task in self.rechecked() {
-                let start = StartStatus { recheck: recheck.clone(), ..task.status.start };
-                self.report_status(task.id, |status| TaskStatus { start, ..status });
-            }
+            let fails = is_broken(self, at_ms);
+            broken_ms += if fails { 500 } else { 0 };
+            self.rechecked().iter().for_each(|task| self.report_page(task, fails));
             self.run_for(500);
         }
         broken_ms
@@ -169,6 +181,14 @@ fn new_version_gets_the_traffic_back_if_the_old_one_is_no_better() {
 }
 
 #[test]
+fn late_recovery_of_the_site_does_not_prevent_the_next_withdrawal() {
+    let mut cluster = Cluster::updating_backend(&[]);
+    let is_broken = |cluster: &Cluster, at_ms| cluster.reaches_only_v2() || (1_000..7_000).contains(&at_ms);
+    assert_eq!(cluster.visit_for(MINUTE_MS, is_broken), 10_500);
+    assert_eq!(cluster.phase(), Some(UpdatePhase::RolledBack));
+}
+
+#[test]
 fn version_with_data_that_breaks_its_site_pauses_until_that_works() {
     let mut cluster = Cluster::updating_backend(&one_with_data());
     cluster.visit_for(44_000, |cluster, _| cluster.reaches_only_v2());
@@ -259,4 +279,106 @@ fn label_turns_the_rechecks_off() {
     let mut cluster = Cluster::updating_backend(&[("/Labels/swarm.regression-check", json!("false"))]);
     cluster.run_for(1_000);
     assert_eq!((cluster.images().as_str(), cluster.rechecked().len()), ("v1 v1 v1 v2 v2 v2", 0));
+}
+
+impl Cluster {
+    /// The proxy's update to p2 has begun too, and all new tasks run.
+    fn updating_both() -> Self {
+        let mut cluster = Self::updating_backend(&[]);
+        cluster.update_safely(2, proxy("p2"));
+        cluster.visit_for(1_000, |_, _| false);
+        for task in cluster.live(2) {
+            let serves = Serving { http_ports: [80].into(), ..Serving::default() };
+            let start = StartStatus { serves, ..task.status.start };
+            cluster.report_status(task.id, |status| TaskStatus { start, ..status });
+        }
+        cluster
+    }
+
+    /// Only the proxy with this image fails. Returns the images that then get visitors.
+    fn fail_proxy_for(&mut self, ms: u64, broken: &str) -> Vec<&'static str> {
+        for _ in 0..ms / 500 {
+            for task in self.rechecked() {
+                self.report_page(&task, self.has_template(&task, broken));
+            }
+            self.run_for(500);
+        }
+        let reached = Vec::from_iter(self.live(2).into_iter().filter(|task| !task.is_fallback));
+        ["p1", "p2"]
+            .into_iter()
+            .filter(|image| reached.iter().any(|task| self.has_template(task, image)))
+            .collect()
+    }
+
+    fn proxy_phase(&self) -> UpdatePhase {
+        self.service(2).update.unwrap().phase
+    }
+}
+
+#[test]
+fn site_keeps_its_old_tasks_while_its_backend_is_on_trial() {
+    let mut cluster = Cluster::updating_both();
+    cluster.visit_for(4_000, |_, _| false);
+    cluster.leaves_starts_to_test = true;
+    cluster.report(cluster.ids_with("v2")[0], TaskState::Starting);
+    cluster.visit_for(20_000, |_, _| false);
+    assert_eq!((cluster.live(2).len(), cluster.proxy_phase()), (6, UpdatePhase::Updating));
+    cluster.leaves_starts_to_test = false;
+    cluster.visit_for(6_000, |_, _| false);
+    assert_eq!(cluster.proxy_phase(), UpdatePhase::Completed);
+}
+
+#[test]
+fn backend_waits_for_the_first_report_of_a_new_site_version() {
+    let mut cluster = Cluster::updating_both();
+    cluster.run_for(20_000);
+    assert_eq!((cluster.images().as_str(), cluster.reaches_only_v2()), ("v1 v1 v1 v2 v2 v2", true));
+}
+
+#[test]
+fn site_is_watched_again_after_its_backend_has_rolled_back() {
+    for (broken, reached, phase) in
+        [("p2", "p1", UpdatePhase::RolledBack), ("p1", "p2", UpdatePhase::Completed)]
+    {
+        let mut cluster = Cluster::updating_both();
+        cluster.visit_for(4_500, |_, _| false);
+        cluster.fail(cluster.ids_with("v2")[0]);
+        cluster.visit_for(3_000, |_, _| false);
+        assert_eq!(cluster.fail_proxy_for(500, broken), [reached]);
+        assert_eq!(cluster.fail_proxy_for(50_000, broken), [reached]);
+        assert_eq!(cluster.proxy_phase(), phase);
+    }
+}
+
+#[test]
+fn backend_is_watched_again_when_its_site_rolls_back() {
+    let mut cluster = Cluster::updating_both();
+    cluster.visit_for(4_000, |_, _| false);
+    let new = cluster.live(2).into_iter().find(|task| cluster.has_template(task, "p2"));
+    cluster.fail(new.unwrap().id);
+    cluster.visit_for(3_000, |_, _| false);
+    assert_eq!(cluster.images(), "v1 v1 v1 v2 v2 v2");
+}
+
+#[test]
+fn sites_behind_each_other_do_not_wait_forever() {
+    let other = |image| on_network(site(image, &[("/EndpointSpec/Ports", json!([{ "TargetPort": 81 }]))]));
+    let mut cluster = Cluster::updating_backend(&[]);
+    cluster.visit_for(12_000, |_, _| false);
+    cluster.update_safely(1, other("v3"));
+    cluster.visit_for(12_000, |_, _| false);
+    cluster.update_safely(1, other("v4"));
+    cluster.update_safely(2, proxy("p2"));
+    for _ in 0..10 {
+        for task in cluster.state.tasks().filter(|task| task.is_live()).cloned().collect::<Vec<_>>() {
+            let serves = Serving { http_ports: [80].into(), ..Serving::default() };
+            let start = StartStatus { serves, recheck: Some(Recheck::default()), ..task.status.start };
+            cluster.report_status(task.id, |status| TaskStatus { start, ..status });
+        }
+        cluster.run_for(1_000);
+    }
+    assert_eq!(
+        (cluster.phase(), cluster.proxy_phase()),
+        (Some(UpdatePhase::Completed), UpdatePhase::Completed)
+    );
 }
