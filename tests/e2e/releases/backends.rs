@@ -6,20 +6,34 @@ mod slow {
     use swarm_tests::{Output, Setup, eventually, scenario};
 
     /// Like php-fpm, the backend understands only its proxy.
-    const BACKEND: &str = "server { listen 7000; return 444; } server { listen 7000; server_name behind; return $STATUS $VERSION; }";
+    const BACKEND: &str = "server { listen $PORT; return 444; } server { listen $PORT; server_name behind; return $STATUS $VERSION; }";
     const PROXY: &str =
-        "server { listen 80; location / { proxy_pass http://app:7000; proxy_set_header Host behind; } }";
+        "server { listen 80; location / { proxy_pass http://app:$PORT; proxy_set_header Host behind; } }";
     const DATA: &str = ", 'data:/data'";
 
-    /// `volume` is a further one of the backend.
-    fn deploy(shop: &Shop<'_>, version: u32, status: u16, volume: &str) -> Result<Output> {
+    #[derive(Clone, Copy)]
+    struct Release {
+        version: u32,
+        status: u16,
+        port: u16,
+        proxy_version: u32,
+        /// Further volumes of the backend and the proxy.
+        volumes: [&'static str; 2],
+    }
+
+    const FIRST: Release =
+        Release { version: 1, status: 200, port: 7000, proxy_version: 1, volumes: ["", ""] };
+
+    fn deploy(shop: &Shop<'_>, release: Release) -> Result<Output> {
+        let Release { version, status, port, proxy_version, volumes: [of_app, of_web] } = release;
         let backend =
             BACKEND.replace("$STATUS", &status.to_string()).replace("$VERSION", &version.to_string());
-        let app = nginx::service(shop, &format!("app{version}"), &backend)?;
-        let web = nginx::service(shop, "web", PROXY)?;
+        let with_port = |config: &str| config.replace("$PORT", &port.to_string());
+        let app = nginx::service(shop, &format!("app{version}"), &with_port(&backend))?;
+        let web = nginx::service(shop, &format!("web{proxy_version}"), &with_port(PROXY))?;
         let yaml = format!(
-            "volumes: {{data: }}\nservices:\n  app: {{{app}, volumes: ['./shared:/shared:ro'{volume}]}}\n  \
-             web: {{{web}, ports: ['8080:80'], volumes: ['./shared:/shared:ro'], depends_on: [app]}}\n"
+            "volumes: {{data: }}\nservices:\n  app: {{{app}, volumes: ['./shared:/shared:ro'{of_app}]}}\n  \
+             web: {{{web}, ports: ['8080:80'], volumes: ['./shared:/shared:ro'{of_web}], depends_on: [app]}}\n"
         );
         shop.ctl(&shop.deploy_words(&yaml, "")?)
     }
@@ -33,13 +47,14 @@ mod slow {
     }
 
     /// Deploys two good versions, and then one with server errors. Returns the output of that.
-    fn break_site(shop: &Shop<'_>, volume: &str) -> Result<String> {
+    fn break_site(shop: &Shop<'_>, volume: &'static str) -> Result<String> {
         nginx::install(shop)?;
-        printed(deploy(shop, 1, 200, volume)?, 0)?;
-        let good = printed(deploy(shop, 2, 200, volume)?, 0)?;
+        let first = Release { volumes: [volume, ""], ..FIRST };
+        printed(deploy(shop, first)?, 0)?;
+        let good = printed(deploy(shop, Release { version: 2, ..first })?, 0)?;
         ensure_contains(&good, &["the start page of its site"])?;
         wait_for_version(shop, "2")?;
-        let bad = printed(deploy(shop, 3, 500, volume)?, 1)?;
+        let bad = printed(deploy(shop, Release { version: 3, status: 500, ..first })?, 1)?;
         ensure_contains(&bad, &["shop_web", "port 8080 responds with status 500"])?;
         Ok(bad)
     }
@@ -66,6 +81,31 @@ mod slow {
             })?;
             printed(shop.ctl("service rollback shop_app")?, 0)?;
             wait_for_version(&shop, "2")
+        });
+    }
+
+    #[test]
+    fn backend_and_its_proxy_change_their_port_in_one_release() {
+        scenario(Setup::hosts(1), |w| {
+            let shop = Shop::form(w)?;
+            nginx::install(&shop)?;
+            printed(deploy(&shop, FIRST)?, 0)?;
+            printed(deploy(&shop, Release { version: 2, port: 7001, proxy_version: 2, ..FIRST })?, 0)?;
+            wait_for_version(&shop, "2")
+        });
+    }
+
+    #[test]
+    fn broken_backend_rolls_back_while_a_proxy_with_data_changes() {
+        scenario(Setup::hosts(1), |w| {
+            let shop = Shop::form(w)?;
+            nginx::install(&shop)?;
+            let first = Release { volumes: ["", DATA], ..FIRST };
+            printed(deploy(&shop, first)?, 0)?;
+            let bad =
+                printed(deploy(&shop, Release { version: 2, status: 500, proxy_version: 2, ..first })?, 1)?;
+            ensure_contains(&bad, &["update rolled back due to errors in the site shop_web"])?;
+            wait_for_version(&shop, "1")
         });
     }
 }
