@@ -433,8 +433,7 @@ impl Service {
 
     /// The stable version, while an update with the safe defaults is open or paused. `None` in a rollback.
     pub fn replaced_version(&self) -> Option<Revision> {
-        let is_update =
-            self.update.as_ref().is_some_and(|update| !update.phase.is_rollback()) && !self.is_restoring();
+        let is_update = self.update.is_some() && !self.is_going_back();
         self.stable_version().filter(|_| is_update && self.has_safe_defaults)
     }
 
@@ -458,6 +457,11 @@ impl Service {
     /// True while its tasks get another version.
     pub fn is_in_update(&self) -> bool {
         self.update.as_ref().is_some_and(|update| update.phase.is_open())
+    }
+
+    /// True if the last rollout is a rollback, or an open or paused update that a stack's rollback has started.
+    pub fn is_going_back(&self) -> bool {
+        self.is_restoring() || self.update.as_ref().is_some_and(|update| update.phase.is_rollback())
     }
 
     /// True while an update that a stack's rollback has started is open or paused.

@@ -8,7 +8,7 @@ use crate::site_findings::{LAST_TRY_MS, POLL_MS, SiteFindings, WATCH_MS};
 use crate::slots::ServiceView;
 use crate::strategy::Strategy;
 use alloc::vec::Vec;
-use swarm_model::{Revision, Service, ServiceId};
+use swarm_model::{Revision, ServiceId};
 
 /// Times are from the leader's steady clock.
 #[derive(Debug, Clone, Default)]
@@ -30,8 +30,7 @@ impl JointUpdate {
             return SiteFindings::default();
         };
         let backends = Vec::from_iter(backends_of(state, service));
-        let rolled_back =
-            Vec::from_iter(backends.iter().filter(|one| has_rolled_back(one)).map(|one| one.id));
+        let rolled_back = Vec::from_iter(backends.iter().filter(|one| one.is_going_back()).map(|one| one.id));
         if self.container != service.container() || self.rolled_back != rolled_back {
             *self = Self { container: service.container(), rolled_back, ..Self::default() };
         }
@@ -57,8 +56,4 @@ impl JointUpdate {
             ..SiteFindings::default()
         }
     }
-}
-
-fn has_rolled_back(backend: &Service) -> bool {
-    backend.is_restoring() || backend.update.as_ref().is_some_and(|update| update.phase.is_rollback())
 }

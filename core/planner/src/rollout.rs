@@ -207,8 +207,8 @@ fn judge_progress(
 
 /// A rollback is never rolled back.
 fn rolls_back(view: &ServiceView<'_>) -> bool {
-    let is_update = view.service.update.as_ref().is_some_and(|update| !update.phase.is_rollback());
-    is_update && !view.service.is_restoring() && Strategy::of(view.state, view.service).rolls_back
+    let is_update = view.service.update.is_some() && !view.service.is_going_back();
+    is_update && Strategy::of(view.state, view.service).rolls_back
 }
 
 fn fail(view: &ServiceView<'_>, cause: RolloutCause, reason: String) -> Judgment {

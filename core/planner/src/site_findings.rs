@@ -1,4 +1,4 @@
-//! What the rechecks of sites mean for a rollout. `site_trial` gives that for a backend, and `joint_update` for the site itself.
+//! Holds the conclusions from the rechecks of sites. `site_trial` draws them for a backend, and `joint_update` for the site itself.
 
 use alloc::string::String;
 use alloc::vec::Vec;

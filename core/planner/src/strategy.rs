@@ -37,8 +37,7 @@ impl Strategy {
         if !service.has_safe_defaults || !leaves_it_to_defaults(&service.spec, settings) {
             return given;
         }
-        let is_rollback = service.is_restoring()
-            || service.update.as_ref().is_some_and(|update| update.phase.is_rollback());
+        let is_rollback = service.is_going_back();
         let starts_first = state.has_visitors(service)
             && (service.spec.is_site() || !has_address_of_its_node(&service.spec))
             && !(is_rollback && settings.has_rollback_order)

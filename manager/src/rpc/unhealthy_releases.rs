@@ -82,8 +82,7 @@ fn recently_replaced<'s>(state: &'s State, history: &StackHistory, now_ms: u64) 
 }
 
 fn has_taken_site_down(state: &State, service: &Service, now_ms: u64) -> bool {
-    let is_update =
-        service.update.as_ref().is_some_and(|update| !update.phase.is_rollback()) && !service.is_restoring();
+    let is_update = service.update.is_some() && !service.is_going_back();
     let has_been_tried = |task: &Task| {
         task.version == service.version
             && !task.is_held

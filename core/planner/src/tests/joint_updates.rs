@@ -1,14 +1,12 @@
 //! A backend and its proxy change at the same time, with random delays. The proxy's tasks have the real `ProbeGate`, and a visitor calls
 //! ten times a second. Service 1 is the backend, and 2 the proxy.
 
-use super::side_by_side::site;
-use super::site_trials::{backend, on_network, one_with_data};
+use super::site_trials::{backend, one_with_data, proxy};
 use super::*;
 use alloc::collections::{BTreeSet, VecDeque};
 use core::time::Duration;
 use proptest::prelude::RngExt;
 use proptest::test_runner::{RngAlgorithm, TestRng};
-use serde_json::json;
 use swarm_services::{GateCheck, Probe, ProbeFailure, ProbeGate};
 
 const TICK_MS: u64 = 100;
@@ -25,7 +23,7 @@ struct Scenario {
     hangs: bool,
 }
 
-/// What its node knows of a task of the proxy.
+/// The state that a node keeps for one task of the proxy.
 struct ProxyTask {
     assigned: AssignedTask,
     probes: Vec<Probe>,
@@ -69,8 +67,7 @@ fn web_server() -> Serving {
 
 impl Scenario {
     fn proxy(self, image: &str) -> StoredSpec {
-        let data = one_with_data().into_iter().filter(|_| self.proxy_has_data);
-        on_network(site(image, &Vec::from_iter(data.chain([("/Name", json!("proxy"))]))))
+        if self.proxy_has_data { proxy(image, &one_with_data()) } else { proxy(image, &[]) }
     }
 }
 

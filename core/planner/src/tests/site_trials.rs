@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 type Changes<'a> = &'a [(&'a str, Value)];
 
-pub(super) fn on_network(spec: StoredSpec) -> StoredSpec {
+fn on_network(spec: StoredSpec) -> StoredSpec {
     StoredSpec {
         networks: vec![ServiceNetwork { network: id(7), aliases: Vec::new(), macvlan: None }],
         ..spec
@@ -18,8 +18,8 @@ pub(super) fn backend(image: &str, changes: Changes<'_>) -> StoredSpec {
     on_network(site(image, &[&[("/EndpointSpec", json!({}))], changes].concat()))
 }
 
-fn proxy(image: &str) -> StoredSpec {
-    on_network(site(image, &[("/Name", json!("proxy"))]))
+pub(super) fn proxy(image: &str, changes: Changes<'_>) -> StoredSpec {
+    on_network(site(image, &[&[("/Name", json!("proxy"))], changes].concat()))
 }
 
 pub(super) fn one_with_data() -> [(&'static str, Value); 2] {
@@ -42,7 +42,7 @@ impl Cluster {
 
     /// The update to v2 has begun, and the site has not been asked yet.
     fn updating_backend(changes: Changes<'_>) -> Self {
-        let mut cluster = Self::with_backend(changes, proxy("p1"));
+        let mut cluster = Self::with_backend(changes, proxy("p1", &[]));
         for task in cluster.live(2) {
             cluster.report_serving(task.id, &Serving { http_ports: [80].into(), ..Serving::default() });
         }
@@ -285,7 +285,7 @@ impl Cluster {
     /// The proxy's update to p2 has begun too, and all new tasks run.
     fn updating_both() -> Self {
         let mut cluster = Self::updating_backend(&[]);
-        cluster.update_safely(2, proxy("p2"));
+        cluster.update_safely(2, proxy("p2", &[]));
         cluster.visit_for(1_000, |_, _| false);
         for task in cluster.live(2) {
             let serves = Serving { http_ports: [80].into(), ..Serving::default() };
@@ -368,7 +368,7 @@ fn sites_behind_each_other_do_not_wait_forever() {
     cluster.update_safely(1, other("v3"));
     cluster.visit_for(12_000, |_, _| false);
     cluster.update_safely(1, other("v4"));
-    cluster.update_safely(2, proxy("p2"));
+    cluster.update_safely(2, proxy("p2", &[]));
     for _ in 0..10 {
         for task in cluster.state.tasks().filter(|task| task.is_live()).cloned().collect::<Vec<_>>() {
             let serves = Serving { http_ports: [80].into(), ..Serving::default() };
