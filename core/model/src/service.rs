@@ -573,6 +573,11 @@ impl StoredSpec {
         !self.route_ports().is_empty() || self.ports.iter().any(|port| port.mode == PublishMode::Ingress)
     }
 
+    /// True for a site, and for a service with ports in host mode. Proxies often use those, to see the addresses of their clients.
+    pub fn is_open(&self) -> bool {
+        self.is_site() || !self.ports.is_empty()
+    }
+
     /// True if a new container has to pass a hook or canaries.
     pub fn has_gates(&self) -> bool {
         self.hook_steps > 0 || self.canaries > 0

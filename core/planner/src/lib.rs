@@ -12,7 +12,8 @@
 //!    one `budget`. The `strategy` of a rollout may be to replace all tasks `side_by_side`. `place` and `choose` find the nodes. `drain_order` stops the tasks that get none.
 //! 4. `hook`: whether a `pre_start` step begins or has ended.
 //! 5. `rollout`: whether the current version is stable or has failed, from the `status` of each slot. A backend also has to pass
-//!    its `site_trial`, for which the sites in front of it get `rechecks`. A site that changes meanwhile is in a `joint_update`.
+//!    its `site_trial`, for which the sites in front of it get `rechecks`. A site that changes meanwhile is in a `joint_update`, or
+//!    in a `backend_wait` if it has to stop first.
 //!
 //! A scheduled job has `runs` instead of rollouts. `rebalance` chooses tasks for `replace` to move. `certificates` decides when to
 //! order the certificates of sites, and `image_cleanup` when to remove unused images. `release` has `swarm_release` decide for the leader.
@@ -29,6 +30,7 @@ mod absent;
 mod admission;
 mod adopt;
 mod anonymous;
+mod backend_wait;
 pub mod backups;
 mod budget;
 mod callers;
@@ -59,6 +61,7 @@ mod rebalance;
 mod rechecks;
 mod rehearsal;
 mod release;
+mod release_backends;
 mod replace;
 mod revival;
 mod rollout;

@@ -133,6 +133,8 @@ pub enum WaitCause {
     Predecessor,
     /// A node's daemon has to return first, or its host has to fail.
     Daemon,
+    /// A site that has to stop first waits for the rest of its release.
+    Backend,
     /// The `pre_start` steps have not succeeded, or the canaries are not promoted, and the slot has no other version to run.
     Gate,
 }
@@ -140,7 +142,7 @@ pub enum WaitCause {
 impl WaitCause {
     /// True if the slot only has to wait its turn, so that no time limit and no fallback applies.
     pub(crate) fn is_delay(self) -> bool {
-        matches!(self, Self::Predecessor | Self::Daemon)
+        matches!(self, Self::Predecessor | Self::Daemon | Self::Backend)
     }
 }
 

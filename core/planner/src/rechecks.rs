@@ -221,7 +221,7 @@ pub fn end_rechecks(state: &State, site: &Service) -> Option<Vec<TaskChange>> {
     (changes.is_empty() || !(has_open_update(site) || state.services().any(needs_them))).then_some(changes)
 }
 
-fn has_open_update(service: &Service) -> bool {
+pub fn has_open_update(service: &Service) -> bool {
     service.is_in_update() && replaces_stable_container(service)
 }
 

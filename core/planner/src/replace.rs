@@ -10,6 +10,7 @@
 
 use crate::absent::{AbsentNodes, check_can_stop};
 use crate::admission::check_admission;
+use crate::backend_wait::check_backends;
 use crate::budget::{Budget, Stage};
 use crate::callers::{paused_hand_overs, wait_for_caller};
 use crate::classify::{Replacement, SlotTasks, keeps_failing};
@@ -450,6 +451,9 @@ impl<'v, 'a> Replacer<'v, 'a> {
     fn take_down(&mut self, target: &mut Target<'v, 'a>, old: &'a Task) -> Result<(), Blocked> {
         check_can_stop(self.view, old)?;
         self.check_dispensable(old)?;
+        if old.is_running() && target.old_if(Replacement::Outdated).is_some() {
+            check_backends(self.view, self.sites)?;
+        }
         let is_moved = matches!(target.tasks.old, Some((_, Replacement::Evicted | Replacement::Rebalanced)));
         if old.is_running() && is_moved && self.budget.may_take_down() {
             let unstable = self.unstable.get_or_insert_with(|| UnstableSlots::of(self.view, &mut self.pace));

@@ -1,4 +1,5 @@
-//! Holds the conclusions from the rechecks of sites. `site_trial` draws them for a backend, and `joint_update` for the site itself.
+//! Holds the conclusions from the rechecks of sites. `site_trial` draws them for a backend, and `joint_update` and
+//! `backend_wait` for the site itself.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -24,6 +25,10 @@ pub struct SiteFindings {
     pub is_unproven: bool,
     /// The old tasks may stop, but the rollout has to stay open.
     pub awaits_exits: bool,
+    /// The old tasks have kept failing, so they are not worth keeping.
+    pub is_old_broken: bool,
+    /// The old tasks have been unable to reach a backend.
+    pub was_old_cut_off: bool,
     /// Why the version has failed.
     pub failure: Option<String>,
 }
@@ -38,6 +43,8 @@ impl SiteFindings {
             is_withdrawn: self.is_withdrawn || other.is_withdrawn,
             is_unproven: self.is_unproven || other.is_unproven,
             awaits_exits: self.awaits_exits || other.awaits_exits,
+            is_old_broken: self.is_old_broken || other.is_old_broken,
+            was_old_cut_off: self.was_old_cut_off || other.was_old_cut_off,
             failure: self.failure.or(other.failure),
         }
     }

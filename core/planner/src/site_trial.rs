@@ -85,6 +85,7 @@ impl SiteTrial {
             is_unproven: traffic.new_tasks > 0 && !self.has_been_clear_for(WATCH_MS, now_ms),
             awaits_exits: traffic.may_bypass_new && !self.has_been_clear_for(WATCH_MS + EXIT_MS, now_ms),
             failure,
+            ..SiteFindings::default()
         }
     }
 

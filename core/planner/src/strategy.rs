@@ -73,6 +73,13 @@ pub fn shares_data(state: &State, service: &Service, spec: &StoredSpec, containe
     has_writable_data(spec) || predecessors(state, service, container).into_values().any(has_data)
 }
 
+/// True if an earlier update has run without becoming stable, so that a rollback would skip its version too.
+pub fn has_unproven_predecessor(state: &State, service: &Service) -> bool {
+    let Some(stable) = service.stable_version() else { return false };
+    let mut last = predecessors(state, service, service.container()).into_values();
+    last.any(|task| service.container_of(task.version) != service.container_of(stable))
+}
+
 /// The last task in each slot that has run another container.
 fn predecessors<'s>(state: &'s State, service: &Service, container: u64) -> BTreeMap<SlotId, &'s Task> {
     let is_earlier =

@@ -3,6 +3,7 @@
 
 mod absent;
 mod anonymous;
+mod backend_waits;
 mod backups;
 mod canaries;
 mod cut_off;
@@ -70,6 +71,7 @@ struct Cluster {
     /// No task becomes ready by itself.
     leaves_starts_to_test: bool,
     timers: BTreeMap<ServiceId, Timers>,
+    patience: swarm_release::Patience,
 }
 
 impl Cluster {
@@ -93,6 +95,7 @@ impl Cluster {
             missing: "none",
             leaves_starts_to_test: false,
             timers: BTreeMap::new(),
+            patience: Default::default(),
         };
         let settings = ClusterSettings::with_defaults(
             vec![pool.parse().unwrap()],
@@ -228,8 +231,8 @@ impl Cluster {
 
     /// Carries out the next step of the leader. False if there was none.
     fn lead(&mut self) -> bool {
+        let mut acted = self.lead_release();
         let services: Vec<ServiceId> = self.state.services().map(|service| service.id).collect();
-        let mut acted = false;
         self.due_ms = None;
         for service in services {
             // A new hook removes the jobs of the last one.

@@ -3,6 +3,7 @@
 //! The times in records come from the wall clocks of several managers, which differ and can jump. So the leader measures on its own
 //! steady clock, and uses a recorded time only for a task that was running before it first looked.
 
+use crate::backend_wait::BackendWait;
 use crate::joint_update::JointUpdate;
 use crate::memory::MemoryReports;
 use crate::site_findings::SiteFindings;
@@ -38,6 +39,7 @@ pub struct Timers {
     pub(crate) memory: MemoryReports,
     site_trial: SiteTrial,
     joint_update: JointUpdate,
+    backend_wait: BackendWait,
     site_findings: SiteFindings,
 }
 
@@ -124,7 +126,8 @@ impl Timers {
     /// Only a plan of the leader calls this, after `observe`.
     pub(crate) fn observe_sites(&mut self, view: &ServiceView<'_>) {
         let as_backend = self.site_trial.observe(view, self.steady_ms);
-        self.site_findings = as_backend.and(self.joint_update.observe(view, self.steady_ms));
+        let as_site = self.joint_update.observe(view, self.steady_ms);
+        self.site_findings = as_backend.and(as_site).and(self.backend_wait.observe(view, self.steady_ms));
     }
 
     pub(crate) fn site_findings(&self) -> &SiteFindings {

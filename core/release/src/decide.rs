@@ -74,7 +74,9 @@ pub fn after_rejection(steps: &[ReleaseStep], index: usize, reason: String) -> S
 
 fn results(all: &[Standing<'_>], patience: &mut Patience) -> Vec<Action> {
     let has_own_change = all.iter().any(|standing| standing.step.kind != StepKind::Keep);
-    let may_leave = has_own_change && patience.age_ms() >= ADOPTED_MS;
+    let is_any_awaited =
+        all.iter().filter_map(|standing| standing.service).any(|service| service.awaits_backend);
+    let may_leave = has_own_change && !is_any_awaited && patience.age_ms() >= ADOPTED_MS;
     let mut actions = Vec::new();
     for standing in all {
         let state = match (&standing.health, &standing.turn) {

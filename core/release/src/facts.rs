@@ -56,6 +56,12 @@ pub struct ServiceFacts {
     pub site_failure: Option<String>,
     /// The obstacle is a node without its daemon. The rollout outlasts that, so the release has to as well.
     pub awaits_daemon: bool,
+    /// It is a site that keeps its old tasks until other steps have succeeded. Those have their own limits.
+    pub awaits_backend: bool,
+    /// The service whose failure has ended that wait. No task has run the site's new version.
+    pub failed_backend: Option<String>,
+    /// A version between the stable and the current one has run last, and may have migrated data. Only the leader needs this.
+    pub has_unproven_predecessor: bool,
     pub has_volumes: bool,
     /// Some slots were down before the change, and do not count against it.
     pub may_lack_tasks: bool,

@@ -29,7 +29,7 @@ fn culprit_of<'r>(steps: &'r [ReleaseStep], member: &'r ReleaseStep) -> Option<&
         StepState::Skipped(name) => {
             steps.iter().find(|other| other.name == *name && other.failure().is_some())?
         }
-        StepState::Halted(name) if is_handed_back(member) => return Some(name),
+        StepState::Halted(name) if has_gone_back_for_another(member) => return Some(name),
         // The release has no part in this failure.
         _ if member.kind == StepKind::Keep && member.undo == Undo::Impossible => return None,
         _ => member,
@@ -40,16 +40,20 @@ fn culprit_of<'r>(steps: &'r [ReleaseStep], member: &'r ReleaseStep) -> Option<&
 pub fn consequence<'r>(
     steps: &'r [ReleaseStep],
     step: &ReleaseStep,
-    service: &ServiceFacts,
+    service: &'r ServiceFacts,
 ) -> Option<Consequence<'r>> {
     let can_undo = step.undo == Undo::Possible;
-    // No task has run the prepared version, so even a service with data returns.
+    // In the next two cases no task has run the new version, so even a service with data returns to the one that it has.
+    let can_return = can_undo && (!service.has_unproven_predecessor || may_roll_back(step, service));
     if let Some(failed) = abandoned_for(steps, step) {
-        return Some(if can_undo && service.awaits_hook {
+        return Some(if can_return && service.awaits_hook {
             Consequence::RollBack(failed)
         } else {
             Consequence::Halt(failed)
         });
+    }
+    if let Some(failed) = service.failed_backend.as_deref().filter(|_| step.state == StepState::Running) {
+        return Some(if can_return { Consequence::RollBack(failed) } else { Consequence::Halt(failed) });
     }
     let failed = culprit(steps, step)?;
     if can_undo && members(steps, step).any(takes_group_back) && follows(steps, step, service) {
@@ -81,12 +85,15 @@ fn abandoned_for<'r>(steps: &'r [ReleaseStep], step: &ReleaseStep) -> Option<&'r
 fn takes_group_back(member: &ReleaseStep) -> bool {
     let has_asked = member.rollback == GroupRollback::Asks
         && (member.undo != Undo::Impossible || member.failure().is_some());
-    has_asked || is_handed_back(member) || (member.undo == Undo::Done && member.failure().is_some())
+    has_asked
+        || has_gone_back_for_another(member)
+        || (member.undo == Undo::Done && member.failure().is_some())
 }
 
-fn is_handed_back(member: &ReleaseStep) -> bool {
-    member.kind != StepKind::Prepare
-        && matches!(member.handback, Handback::Done(Reversal::Rollback | Reversal::Recreation))
+fn has_gone_back_for_another(member: &ReleaseStep) -> bool {
+    let is_handed_back = matches!(member.handback, Handback::Done(Reversal::Rollback | Reversal::Recreation));
+    let is_rolled_back = matches!(member.state, StepState::Halted(_)) && member.undo == Undo::Done;
+    member.kind != StepKind::Prepare && (is_handed_back || is_rolled_back)
 }
 
 fn follows(steps: &[ReleaseStep], step: &ReleaseStep, service: &ServiceFacts) -> bool {

@@ -272,6 +272,7 @@ fn limit(service: &ServiceFacts, text: &str) -> Option<Limit> {
         return limit(MISSING_VOLUME_MS, FailureCause::MissingVolume, text);
     }
     if service.awaits_daemon
+        || service.awaits_backend
         || (service.is_in_update() && service.obstacle.is_none() && !service.awaits_start)
     {
         return None;

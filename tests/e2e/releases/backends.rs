@@ -96,16 +96,18 @@ mod slow {
     }
 
     #[test]
-    fn broken_backend_rolls_back_while_a_proxy_with_data_changes() {
+    fn proxy_with_data_changes_its_port_only_with_a_working_backend() {
         scenario(Setup::hosts(1), |w| {
             let shop = Shop::form(w)?;
             nginx::install(&shop)?;
             let first = Release { volumes: ["", DATA], ..FIRST };
             printed(deploy(&shop, first)?, 0)?;
-            let bad =
-                printed(deploy(&shop, Release { version: 2, status: 500, proxy_version: 2, ..first })?, 1)?;
-            ensure_contains(&bad, &["update rolled back due to errors in the site shop_web"])?;
-            wait_for_version(&shop, "1")
+            let second = Release { version: 2, port: 7001, proxy_version: 2, ..first };
+            let bad = printed(deploy(&shop, Release { status: 500, port: 7000, ..second })?, 1)?;
+            ensure_contains(&bad, &["errors in the site shop_web", "because shop_app failed"])?;
+            wait_for_version(&shop, "1")?;
+            printed(deploy(&shop, second)?, 0)?;
+            wait_for_version(&shop, "2")
         });
     }
 }

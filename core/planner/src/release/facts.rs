@@ -1,12 +1,13 @@
 //! Reads the facts for a release from the replicated state.
 
+use crate::backend_wait::failed_backend;
 use crate::counts::{count_wanted, finished_slots};
 use crate::lost::has_running_engine;
-use crate::obstacle::{WaitCause, Waiting};
+use crate::obstacle::WaitCause;
 use crate::pace::has_recorded_monitor_run;
 use crate::rechecks::broken_site;
 use crate::runs::next_run_ms;
-use crate::strategy::Strategy;
+use crate::strategy::{Strategy, has_unproven_predecessor};
 use crate::waiting::waiting;
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -33,10 +34,7 @@ pub fn stack_facts(state: &State, stack: &str, run: &ReleaseRun, now_ms: u64) ->
                 facts.services.entry(name.clone()).or_insert_with(|| service_facts(state, service, now_ms));
             // These cost a pass of the scheduler and the parsing of a spec.
             if step.state == StepState::Running && *name == step.name {
-                let obstacle = obstacle(state, service, now_ms);
-                known.awaits_daemon =
-                    obstacle.as_ref().is_some_and(|waiting| waiting.cause == WaitCause::Daemon);
-                known.obstacle = obstacle.map(|waiting| waiting.reason);
+                add_waits(known, state, service, now_ms);
                 known.site_failure = broken_site(state, service).map(|(_, failure)| failure.to_string());
                 // A taker may need what the old containers have until they exit.
                 known.is_side_by_side = service.update.is_some()
@@ -71,6 +69,7 @@ fn service_facts(state: &State, service: &Service, now_ms: u64) -> ServiceFacts 
         next_run_ms: next_run_ms(service).unwrap_or_default(),
         is_good: service.is_good,
         has_volumes: !service.spec.local_volumes.is_empty(),
+        has_unproven_predecessor: has_unproven_predecessor(state, service),
         update: service.update.clone(),
         wanted: count_wanted(state, service, now_ms),
         completed: finished_slots(state, service, SlotResult::Completed).len(),
@@ -114,6 +113,12 @@ fn is_reachable(state: &State, task: &Task) -> bool {
     node.is_some_and(has_running_engine)
 }
 
-fn obstacle(state: &State, service: &Service, now_ms: u64) -> Option<Waiting> {
-    waiting(state, service, now_ms).into_iter().find(|waiting| waiting.cause != WaitCause::Gate)
+fn add_waits(facts: &mut ServiceFacts, state: &State, service: &Service, now_ms: u64) {
+    let waits = waiting(state, service, now_ms);
+    facts.awaits_backend = waits.iter().any(|waiting| waiting.cause == WaitCause::Backend);
+    facts.failed_backend =
+        facts.awaits_backend.then(|| failed_backend(state, service)).flatten().map(Into::into);
+    let obstacle = waits.into_iter().find(|waiting| waiting.cause != WaitCause::Gate);
+    facts.awaits_daemon = obstacle.as_ref().is_some_and(|waiting| waiting.cause == WaitCause::Daemon);
+    facts.obstacle = obstacle.map(|waiting| waiting.reason);
 }

@@ -1,6 +1,7 @@
 //! A backend and its proxy change at the same time, with random delays. The proxy's tasks have the real `ProbeGate`, and a visitor calls
 //! ten times a second. Service 1 is the backend, and 2 the proxy.
 
+use super::backend_waits::deploy;
 use super::site_trials::{backend, one_with_data, proxy};
 use super::*;
 use alloc::collections::{BTreeSet, VecDeque};
@@ -21,6 +22,8 @@ struct Scenario {
     crashes: bool,
     /// A probe of a pair that does not work takes until its timeout.
     hangs: bool,
+    /// The response of the new backend through a proxy with which it does not work.
+    error: ProbeFailure,
 }
 
 /// The state that a node keeps for one task of the proxy.
@@ -76,14 +79,14 @@ impl World {
         let mut cluster = Cluster::with_backend(&[], scenario.proxy("p1"));
         cluster.live(2).iter().for_each(|task| cluster.report_serving(task.id, &web_server()));
         cluster.leaves_starts_to_test = true;
-        cluster.update_safely(1, backend("v2", &[]));
-        cluster.update_safely(2, scenario.proxy("p2"));
+        cluster.commit(vec![deploy(1, backend("v2", &[])), deploy(2, scenario.proxy("p2"))]);
         let mut rng = TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]);
         let backend_ms = cluster.now_ms + rng.random_range(1_000..4_000);
         // The proxy often starts just as the backend's first or second try ends.
         let proxy_ms = backend_ms + rng.random_range(0..8_000) - 1_000;
         let straggle_ms = if seed.is_multiple_of(2) { 0 } else { rng.random_range(0..3_000) };
-        let crash_ms = scenario.crashes.then(|| backend_ms + straggle_ms + rng.random_range(1_000..5_000));
+        let crash_ms =
+            scenario.crashes.then(|| backend_ms + straggle_ms + rng.random_range(1_000..5_000 - TICK_MS));
         Self {
             lag_ms: rng.random_range(0..500),
             starts_ms: [backend_ms, proxy_ms],
@@ -184,7 +187,7 @@ impl World {
         let works = chosen.is_some_and(|backend| self.works(&format!("{proxy} {backend}")));
         let known = self.proxies.entry(task.id).or_insert_with(|| ProxyTask::new(&self.cluster, task));
         let has_passed = known.probe(task, works, now_ms);
-        let recheck = known.recheck(works, self.scenario.hangs, now_ms);
+        let recheck = known.recheck(works, self.scenario, now_ms);
         let state = if has_passed { TaskState::Running } else { TaskState::Starting };
         self.reports.push_back((now_ms + self.lag_ms, task.id, state, recheck));
     }
@@ -228,7 +231,7 @@ impl ProxyTask {
         self.gate.has_passed("c")
     }
 
-    fn recheck(&mut self, works: bool, hangs: bool, now_ms: u64) -> Option<Recheck> {
+    fn recheck(&mut self, works: bool, scenario: Scenario, now_ms: u64) -> Option<Recheck> {
         if !self.assigned.is_rechecked {
             self.gate.rechecks = None;
             return None;
@@ -240,12 +243,12 @@ impl ProxyTask {
         let rechecks = self.gate.rechecks.as_mut()?;
         if now_ms >= self.next_recheck_ms {
             let was_hanging = self.is_hanging;
-            self.is_hanging = !was_hanging && !works && hangs;
+            self.is_hanging = !was_hanging && !works && scenario.hangs;
             let pause = match works {
                 _ if self.is_hanging => rechecks.timeout(&pages[0]),
                 _ if was_hanging => rechecks.note(&pages[0], Err(ProbeFailure::TimedOut), Duration::ZERO),
                 true => rechecks.note(&pages[0], Ok(()), Duration::ZERO),
-                false => rechecks.note(&pages[0], Err(BAD_GATEWAY), Duration::ZERO),
+                false => rechecks.note(&pages[0], Err(scenario.error), Duration::ZERO),
             };
             self.next_recheck_ms = now_ms + pause.as_millis() as u64;
         }
@@ -271,28 +274,33 @@ fn check(cases: &[Case], seeds: impl IntoIterator<Item = u8>) {
 }
 
 const fn with(working_pairs: &'static [&'static str]) -> Scenario {
-    Scenario { working_pairs, proxy_has_data: false, crashes: false, hangs: false }
+    Scenario { working_pairs, proxy_has_data: false, crashes: false, hangs: false, error: BAD_GATEWAY }
 }
 
 /// Each new version needs the other, as after a change of port.
 const NEW_PORT: Scenario = with(&["p2 v2"]);
 const NEEDS_BACKEND: Scenario = with(&["p2 v2", "p1 v2"]);
 const BROKEN_BACKEND: Scenario = with(&["p2 v1"]);
+const ERROR: ProbeFailure = ProbeFailure::ServerError(500);
 
-const GOOD: [Case; 5] = [
+const GOOD: [Case; 6] = [
     (with(&["p2 v2", "p1 v2", "p2 v1"]), &["p2 v2"], 0),
     (with(&["p2 v2", "p2 v1"]), &["p2 v2"], 5),
     (NEEDS_BACKEND, &["p2 v2"], 3),
     // The proxy may miss all three tries of the backend.
     (NEW_PORT, &["p2 v2", "p1 v1"], 7),
     (Scenario { proxy_has_data: true, ..NEW_PORT }, &["p2 v2"], 9),
+    (Scenario { proxy_has_data: true, ..NEEDS_BACKEND }, &["p2 v2"], 0),
 ];
 
-const BAD: [Case; 7] = [
+const BAD: [Case; 10] = [
     (BROKEN_BACKEND, &["p2 v1"], 5),
     (Scenario { proxy_has_data: true, ..BROKEN_BACKEND }, &["p2 v1"], 6),
     (Scenario { hangs: true, ..BROKEN_BACKEND }, &["p2 v1"], 8),
-    (Scenario { hangs: true, proxy_has_data: true, ..BROKEN_BACKEND }, &["p2 v1"], 8),
+    (Scenario { hangs: true, proxy_has_data: true, ..with(&[]) }, &["p1 v1"], 8),
+    (Scenario { error: ERROR, proxy_has_data: true, ..with(&[]) }, &["p1 v1"], 5),
+    (Scenario { crashes: true, proxy_has_data: true, ..NEW_PORT }, &["p1 v1"], 5),
+    (Scenario { crashes: true, proxy_has_data: true, ..NEEDS_BACKEND }, &["p1 v1"], 3),
     (with(&["p2 v1", "p1 v2"]), &["p2 v1", "p1 v2"], 5),
     (Scenario { crashes: true, ..NEW_PORT }, &["p1 v1"], 5),
     (Scenario { crashes: true, ..NEEDS_BACKEND }, &["p1 v1"], 3),

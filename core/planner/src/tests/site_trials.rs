@@ -59,7 +59,7 @@ impl Cluster {
         is_reached("v2") && !is_reached("v1")
     }
 
-    fn report_page(&mut self, task: &Task, fails: bool) {
+    pub(super) fn report_page(&mut self, task: &Task, fails: bool) {
         let failure = fails.then(|| SiteFailure { page: "port 80".into(), status: Some(500) });
         let recheck = Some(Recheck { pages: vec!["port 80".into()], failures: Vec::from_iter(failure) });
         let start = StartStatus { recheck, ..task.status.start.clone() };

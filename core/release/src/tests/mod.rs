@@ -136,6 +136,8 @@ fn prepared_service_that_will_not_start_rolls_back() {
         stack.add("web", Deploy, Skipped("db".into()));
         stack.service("web").awaits_hook = true;
         assert_eq!(stack.at(0), only(Action::RollBack(0, "db".into())));
+        stack.service("web").has_unproven_predecessor = true;
+        assert_eq!(stack.at(0), only(Action::Mark(0, Halted("db".into()))));
     }
 }
 
@@ -164,6 +166,21 @@ fn step_that_waits_for_a_daemon_does_not_stall() {
     stack.service("web").obstacle = Some("waiting for swarmd".into());
     stack.service("web").awaits_daemon = true;
     assert_eq!([0, 2 * STALL_MS].map(|now_ms| stack.at(now_ms)), [Next::Watch, Next::Watch]);
+}
+
+#[test]
+fn site_waits_for_its_backend_and_goes_back_with_its_group() {
+    let mut stack = Stack::default();
+    stack.add_member("site", GroupRollback::Never, Running);
+    stack.add_member("worker", GroupRollback::Follows, Running);
+    stack.service("site").obstacle = Some("waiting for app".into());
+    stack.service("site").awaits_backend = true;
+    assert_eq!([0, 2 * STALL_MS].map(|now_ms| stack.at(now_ms)), [Next::Watch, Next::Watch]);
+    stack.service("site").failed_backend = Some("app".into());
+    assert_eq!(stack.at(2 * STALL_MS), only(Action::RollBack(0, "app".into())));
+    stack.steps[0].state = Halted("app".into());
+    stack.steps[0].undo = Undo::Done;
+    assert_eq!(stack.at(2 * STALL_MS), only(Action::RollBack(1, "app".into())));
 }
 
 #[test]

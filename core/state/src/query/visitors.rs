@@ -1,15 +1,19 @@
 //! Finds the services whose outage visitors would notice.
 
 use crate::State;
-use swarm_model::{Service, StoredSpec, Task};
+use swarm_model::{Service, Task};
 
 impl State {
     /// True if visitors may reach the service, either directly or through a site, as with an application behind nginx.
     pub fn has_visitors(&self, service: &Service) -> bool {
-        let listens = |task: &Task| !task.status.start.serves.is_empty() || !task.must_serve.is_empty();
         service.spec.is_site()
             || (self.tasks_of(&service.id).any(|task| task.is_live() && listens(task))
                 && self.may_be_called_by_site(service))
+    }
+
+    /// The history counts, because the tasks of a rollback may not have started yet.
+    pub fn has_listened(&self, service: &Service) -> bool {
+        service.spec.is_site() || self.tasks_of(&service.id).any(listens)
     }
 
     pub(crate) fn may_be_called_by_site(&self, service: &Service) -> bool {
@@ -22,13 +26,12 @@ impl State {
         let is_shared = |network| service.spec.overlays().any(|own| own.network == network);
         let is_needed = || self.all_dependencies_of(site).iter().any(|needed| needed.id == service.id);
         site.id != service.id
-            && is_open(&site.spec)
+            && site.spec.is_open()
             && (site.spec.overlays().any(|theirs| is_shared(theirs.network))
                 || (site.stack == service.stack && is_needed()))
     }
 }
 
-/// Proxies often publish their ports in host mode, to see the addresses of their clients.
-fn is_open(spec: &StoredSpec) -> bool {
-    spec.is_site() || !spec.ports.is_empty()
+fn listens(task: &Task) -> bool {
+    !task.status.start.serves.is_empty() || !task.must_serve.is_empty()
 }
