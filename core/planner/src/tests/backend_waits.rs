@@ -281,6 +281,35 @@ fn site_that_its_database_has_locked_out_is_replaced_despite_a_failure() {
 }
 
 #[test]
+fn failing_site_gets_its_new_version_despite_a_failure() {
+    let mut cluster = Cluster::with_site();
+    cluster.commit(vec![deploy(2, site("p2")), deploy(1, backend("v2", &[]))]);
+    cluster.images_after(1_000, |_| false);
+    cluster.images_after(500, |_| true);
+    cluster.fail(cluster.ids_with("v2")[0]);
+    assert_eq!(cluster.images_after(8_000, |cluster| cluster.running_images(2) == "p1"), "p2 v1");
+}
+
+#[test]
+fn version_that_has_opened_the_data_is_not_taken_back() {
+    let replicated = |image| proxy(image, &[bind_mount()]);
+    let mut cluster = Cluster::with_backend(&[], replicated("p1"));
+    cluster.answer_http(2);
+    cluster.update_safely(2, replicated("p2"));
+    cluster.run_for(1_000);
+    cluster.broken = "v2";
+    cluster.commit(vec![keep("proxy"), deploy(1, backend("v2", &[]))]);
+    assert_eq!(cluster.images_at_end(), "p2 v1");
+}
+
+#[test]
+fn database_with_a_published_port_does_not_wait() {
+    let mut cluster = Cluster::with_backend(&[], site("p1"));
+    cluster.commit(vec![deploy(2, site("p2")), deploy(1, backend("v2", &[]))]);
+    assert!(cluster.images_after(1_500, |_| false).starts_with("p2 "));
+}
+
+#[test]
 fn site_that_gives_up_a_port_does_not_wait() {
     let mut cluster = Cluster::with_site();
     let mut taker = after("proxy", Until::Finished, create(3, named("edge", "e1", &[])));
