@@ -7,7 +7,7 @@ use crate::zero::is_zero;
 use crate::{
     DATA_LEVEL, DataStatus, DnsName, EndpointId, HostBinding, MacvlanNetwork, NodeId, PublishedPort,
     RELEASE_RUNS_LEVEL, RegistryLogin, Revision, SAFE_DEFAULTS_LEVEL, SLOTS_LEVEL, SecretOrConfigRef,
-    ServiceId, ServicePort, Serving, SlotId, StartStatus, TaskId, UnknownValue,
+    ServiceId, ServicePort, Serving, SlotId, StartStatus, StoredSpec, TaskId, UnknownValue,
 };
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -109,6 +109,11 @@ impl Task {
 
     pub fn is_running(&self) -> bool {
         self.status.state == TaskState::Running
+    }
+
+    /// True if it runs, and its record says that it has for the spec's `monitor`. For callers without the leader's timers.
+    pub fn has_recorded_monitor_run(&self, spec: &StoredSpec, now_ms: u64) -> bool {
+        self.is_running() && now_ms.saturating_sub(self.status.since_ms) >= spec.update.monitor_ms
     }
 
     /// True if it has been told to stop, and its node has not reported yet that it has.

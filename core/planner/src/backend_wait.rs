@@ -4,7 +4,6 @@
 //! after the `release_backends`, and not at all if one of them fails. The wait is only worth it while the old tasks work.
 
 use crate::obstacle::{Blocked, Prospect, WaitCause};
-use crate::pace::has_recorded_monitor_run;
 use crate::release_backends::{OpenRun, ServiceStep, may_wait};
 use crate::site_findings::{POLL_MS, SiteFindings, WATCH_MS};
 use crate::slots::ServiceView;
@@ -85,6 +84,6 @@ fn is_withdrawn(view: &ServiceView<'_>, backend: &ServiceStep<'_>) -> bool {
     let is_new = |task: &&Task| task.is_live() && !task.is_held && task.version == service.version;
     let new = Vec::from_iter(view.state.tasks_of(&service.id).filter(is_new));
     let is_ready =
-        |task: &&Task| task.is_fallback && has_recorded_monitor_run(task, &service.spec, view.now_ms);
+        |task: &&Task| task.is_fallback && task.has_recorded_monitor_run(&service.spec, view.now_ms);
     !new.is_empty() && new.iter().all(is_ready)
 }

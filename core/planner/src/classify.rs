@@ -2,7 +2,6 @@
 
 use crate::absent::is_stranded;
 use crate::obstacle::mismatch;
-use crate::pace::has_recorded_monitor_run;
 use crate::slots::{ServiceView, SlotView};
 use crate::volumes;
 use alloc::collections::BTreeSet;
@@ -151,7 +150,7 @@ pub fn is_replaced_server(view: &ServiceView<'_>, old: &Task, version: Revision)
     };
     let has_exited_successfully = old.status.exit_code == Some(0) && old.status.failure().is_none();
     old.is_running()
-        && (old.was_good || has_recorded_monitor_run(old, old_spec, view.now_ms))
+        && (old.was_good || old.has_recorded_monitor_run(old_spec, view.now_ms))
         && !has_exited_successfully
         && service.container_of(old.version) != service.container_of(version)
         && !treats_success_differently(old_spec, spec)

@@ -111,8 +111,3 @@ fn has_finished_periodic_run(task: &Task) -> bool {
 pub fn has_been_tried(task: &Task) -> bool {
     task.status.failures > 0 || task.status.exit_code.is_some() || task.status.data.missing.is_some()
 }
-
-/// True if the task runs, and its record says that it has for the spec's `monitor`. For callers without the leader's timers.
-pub fn has_recorded_monitor_run(task: &Task, spec: &StoredSpec, now_ms: u64) -> bool {
-    task.is_running() && now_ms.saturating_sub(task.status.since_ms) >= spec.update.monitor_ms
-}

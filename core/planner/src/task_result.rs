@@ -1,7 +1,6 @@
 //! Decides whether a task that replaces another has come up. Volume moves, restores and drains all ask here; rollouts have the leader's timers.
 
 use crate::obstacle::{Prospect, Waiting};
-use crate::pace::has_recorded_monitor_run;
 use alloc::string::String;
 use swarm_model::{Service, Task};
 
@@ -24,7 +23,7 @@ pub fn task_result(service: &Service, task: &Task, max_failures: u32, now_ms: u6
     let status = task.status.without_details();
     // The scheduler tries another node when one has had its failures, so those of the slot count.
     let failures = status.failures.saturating_add(task.earlier_failures);
-    if has_recorded_monitor_run(task, &service.spec, now_ms) || status.is_periodic() {
+    if task.has_recorded_monitor_run(&service.spec, now_ms) || status.is_periodic() {
         TaskResult::Stable
     } else if status.data.missing.is_some() {
         TaskResult::LacksData(status.message)

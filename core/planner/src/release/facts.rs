@@ -4,7 +4,6 @@ use crate::backend_wait::failed_backend;
 use crate::counts::{count_wanted, finished_slots};
 use crate::lost::has_running_engine;
 use crate::obstacle::WaitCause;
-use crate::pace::has_recorded_monitor_run;
 use crate::rechecks::broken_site;
 use crate::runs::next_run_ms;
 use crate::strategy::{Strategy, has_unproven_predecessor};
@@ -63,7 +62,7 @@ fn service_facts(state: &State, service: &Service, now_ms: u64) -> ServiceFacts 
     tasks.sort_by_key(|task| task.revision);
     let mut current = tasks.iter().filter(|task| task.wanted && task.version == service.version);
     ServiceFacts {
-        has_stable_task: current.any(|task| has_recorded_monitor_run(task, &service.spec, now_ms)),
+        has_stable_task: current.any(|task| task.has_recorded_monitor_run(&service.spec, now_ms)),
         is_job: service.spec.mode.is_job(),
         is_scheduled: service.is_scheduled(),
         next_run_ms: next_run_ms(service).unwrap_or_default(),
