@@ -270,6 +270,15 @@ impl ReleaseStep {
         }
     }
 
+    /// The object whose failure has ended the step.
+    pub fn ended_by(&self) -> Option<&str> {
+        match &self.state {
+            StepState::Failed(_) => Some(&self.name),
+            StepState::Skipped(failed) | StepState::Halted(failed) => Some(failed),
+            _ => None,
+        }
+    }
+
     /// Records that the change of a step is stored. From then on, it alone stands for its service.
     pub fn note_taken(steps: &mut [Self], index: usize, undo: Undo) {
         let Some((earlier, [step, ..])) = steps.split_at_mut_checked(index) else { return };

@@ -1,9 +1,10 @@
 //! Decides when a site that has to stop first gives up its old tasks.
 //!
-//! Its new version may need the new version of a service behind it, and cannot be tried before the old tasks are gone. So the site is replaced
-//! after the `release_backends`, and not at all if one of them fails. The wait is only worth it while the old tasks work.
+//! The site's new version may need a new backend, but can start only after the old tasks have stopped. So the site waits for the
+//! `release_backends`, and keeps its version if one of them fails. The wait ends early if the old tasks stop working.
 
 use crate::obstacle::{Blocked, Prospect, WaitCause};
+use crate::rechecks::report;
 use crate::release_backends::{OpenRun, ServiceStep, may_wait};
 use crate::site_findings::{POLL_MS, SiteFindings, WATCH_MS};
 use crate::slots::ServiceView;
@@ -69,8 +70,8 @@ pub fn failed_backend<'s>(state: &'s State, site: &Service) -> Option<&'s str> {
 }
 
 fn failures<'s>(state: &'s State, site: &Service) -> impl Iterator<Item = &'s SiteFailure> {
-    let rechecked = state.tasks_of(&site.id).filter(|task| task.is_live() && task.is_rechecked);
-    rechecked.filter_map(|task| task.status.start.recheck.as_ref()).flat_map(|recheck| &recheck.failures)
+    let live = state.tasks_of(&site.id).filter(|task| task.is_live());
+    live.filter_map(report).flat_map(|recheck| &recheck.failures)
 }
 
 /// A proxy responds like this if its backend has moved to another port. Other errors come from the backend itself.

@@ -142,7 +142,7 @@ impl<'s> Witness<'s> {
     }
 }
 
-fn report(task: &Task) -> Option<&Recheck> {
+pub fn report(task: &Task) -> Option<&Recheck> {
     task.status.start.recheck.as_ref().filter(|_| task.is_rechecked)
 }
 

@@ -119,11 +119,7 @@ impl<'s> ServiceStep<'s> {
 
     /// The service whose failure has kept or taken this one from its new version.
     pub fn culprit(&self) -> Option<&'s str> {
-        match &self.step.state {
-            StepState::Skipped(failed) | StepState::Halted(failed) => Some(failed),
-            StepState::Failed(_) => Some(self.name()),
-            _ => (self.step.undo == Undo::Done).then(|| self.name()),
-        }
+        self.step.ended_by().or((self.step.undo == Undo::Done).then(|| self.name()))
     }
 
     pub fn is_changing(&self) -> bool {

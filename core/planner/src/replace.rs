@@ -43,6 +43,8 @@ pub struct Replacer<'v, 'a> {
     /// Read from the service's document when a drain first needs it.
     moves_stop_first: OnceCell<bool>,
     failing_nodes: OnceCell<FailingNodes>,
+    /// The result is the same for all slots.
+    backends: OnceCell<Result<(), Blocked>>,
     absent_nodes: AbsentNodes<'v, 'a>,
     /// Found when a drain or a rebalance first wants to stop a running task.
     unstable: Option<UnstableSlots>,
@@ -66,6 +68,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
             steps: Steps::default(),
             moves_stop_first: OnceCell::new(),
             failing_nodes: OnceCell::new(),
+            backends: OnceCell::new(),
             absent_nodes: AbsentNodes::of(view),
             unstable: None,
             is_any_stopping: view.is_any_stopping(),
@@ -452,7 +455,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
         check_can_stop(self.view, old)?;
         self.check_dispensable(old)?;
         if old.is_running() && target.old_if(Replacement::Outdated).is_some() {
-            check_backends(self.view, self.sites)?;
+            self.backends.get_or_init(|| check_backends(self.view, self.sites)).clone()?;
         }
         let is_moved = matches!(target.tasks.old, Some((_, Replacement::Evicted | Replacement::Rebalanced)));
         if old.is_running() && is_moved && self.budget.may_take_down() {

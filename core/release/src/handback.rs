@@ -23,21 +23,12 @@ pub fn failed_transfers<'r>(steps: &'r [ReleaseStep], facts: &'r StackFacts) -> 
     transfers.iter().filter_map(|services| FailedTransfer::find(services, steps, facts)).collect()
 }
 
-/// The object whose failure has ended the step.
-fn ended_by(step: &ReleaseStep) -> Option<&str> {
-    match &step.state {
-        StepState::Failed(_) => Some(&step.name),
-        StepState::Skipped(failed) | StepState::Halted(failed) => Some(failed),
-        _ => None,
-    }
-}
-
 /// A service that has failed with only some of its tasks keeps what it has taken over.
 fn is_down(step: &ReleaseStep, facts: &StackFacts) -> bool {
     let is_in_effect = step.handback == Handback::Possible && step.undo != Undo::Done;
     let serves =
         is_in_effect && facts.services.get(&step.name).is_some_and(|service| service.has_stable_task);
-    ended_by(step).is_some() && !serves
+    step.ended_by().is_some() && !serves
 }
 
 impl<'r> FailedTransfer<'r> {
@@ -47,7 +38,8 @@ impl<'r> FailedTransfer<'r> {
         let has_begun =
             steps.iter().any(|(_, step)| matches!(step.handback, Handback::Done(_) | Handback::Failed));
         let takers = steps.iter().map(|(_, step)| *step).filter(|step| !step.transfer(all).is_empty());
-        let culprit = takers.filter(|taker| has_begun || is_down(taker, facts)).find_map(ended_by)?;
+        let culprit =
+            takers.filter(|taker| has_begun || is_down(taker, facts)).find_map(ReleaseStep::ended_by)?;
         let transfer = Self { culprit, steps, facts };
         let is_due = has_begun
             || (transfer.has_made_way() && transfer.steps().all(|step| transfer.is_safe_for_data(step)));
