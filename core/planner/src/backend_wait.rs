@@ -45,10 +45,11 @@ impl BackendWait {
 
 /// Fails while the site has to keep its old tasks.
 pub fn check_backends(view: &ServiceView<'_>, findings: &SiteFindings) -> Result<(), Blocked> {
-    let Some(run) = OpenRun::of_waiting(view.state, view.service).filter(|_| !findings.is_old_broken) else {
-        return Ok(());
-    };
+    let Some(run) = OpenRun::of_waiting(view.state, view.service) else { return Ok(()) };
     let backends = run.backends_of(view.service);
+    if findings.is_old_broken && !backends.iter().any(|backend| backend.is_in_passing_gap(view.now_ms)) {
+        return Ok(());
+    }
     let withdrawn = backends.iter().filter(|backend| findings.was_old_cut_off && is_withdrawn(view, backend));
     let stuck = run.waiting_for(view.service, withdrawn.map(ServiceStep::name));
     let mut awaited = backends.iter().filter(|backend| {

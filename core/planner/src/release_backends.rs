@@ -128,7 +128,14 @@ impl<'s> ServiceStep<'s> {
             || self.service.is_some_and(Service::is_in_update)
     }
 
-    /// Data does not roll back, so the start of such a service is the best time for the gap of its site.
+    /// True while the service has no task that has run for `monitor`, and can still repair that by rolling back.
+    pub fn is_in_passing_gap(&self, now_ms: u64) -> bool {
+        let Some(service) = self.service.filter(|service| service.is_in_update()) else { return false };
+        let is_up = |task: &Task| task.is_live() && task.has_recorded_monitor_run(&service.spec, now_ms);
+        !self.state.tasks_of(&service.id).any(is_up) && Strategy::of(self.state, service).rolls_back
+    }
+
+    /// Data rolls back only on request, so the start of such a service is the best time for the gap of its site.
     pub fn may_keep_old_version(&self) -> bool {
         let Some(service) = self.service.filter(|_| !self.step.is_pending()) else {
             return self.is_changing();
@@ -136,7 +143,7 @@ impl<'s> ServiceStep<'s> {
         let has_opened_data = has_worked(service)
             && has_begun(self.state, service)
             && shares_data(self.state, service, &service.spec, service.container());
-        self.is_changing() && !has_opened_data
+        self.is_changing() && (!has_opened_data || Strategy::of(self.state, service).rolls_back)
     }
 
     /// A kept service may have failed in an earlier attempt of the same deploy.

@@ -25,7 +25,7 @@ pub struct SiteFindings {
     pub is_unproven: bool,
     /// The old tasks may stop, but the rollout has to stay open.
     pub awaits_exits: bool,
-    /// The old tasks have kept failing, so they are not worth keeping.
+    /// The old tasks have kept failing.
     pub is_old_broken: bool,
     /// The old tasks have been unable to reach a backend.
     pub was_old_cut_off: bool,

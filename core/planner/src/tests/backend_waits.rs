@@ -291,6 +291,27 @@ fn failing_site_gets_its_new_version_despite_a_failure() {
 }
 
 #[test]
+fn site_waits_through_the_gap_of_a_backend_that_can_roll_back() {
+    let settings =
+        [("/UpdateConfig", json!({ "FailureAction": "rollback" })), ("/Mode/Replicated/Replicas", json!(1))];
+    for changes in [settings.to_vec(), [&settings[..], &[bind_mount()]].concat()] {
+        for (broken, images) in [("v2", "p1 v1"), ("none", "p2 v2")] {
+            let mut cluster = Cluster::with_backend(&changes, site("p1"));
+            cluster.answer_http(2);
+            cluster.leaves_starts_to_test = true;
+            cluster.commit(vec![deploy(2, site("p2")), deploy(1, backend("v2", &changes))]);
+            let is_mismatched =
+                |cluster: &Cluster| cluster.running_images(1) != cluster.running_images(2).replace('p', "v");
+            assert_eq!(cluster.images_after(20_000, is_mismatched), "p1 ");
+            cluster.leaves_starts_to_test = false;
+            cluster.broken = broken;
+            assert_eq!(cluster.images_after(7_000, is_mismatched), images);
+            assert_eq!(cluster.images_at_end(), images);
+        }
+    }
+}
+
+#[test]
 fn version_that_has_opened_the_data_is_not_taken_back() {
     let replicated = |image| proxy(image, &[bind_mount()]);
     let mut cluster = Cluster::with_backend(&[], replicated("p1"));
