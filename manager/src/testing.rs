@@ -60,6 +60,7 @@ pub fn status(voters: &[u8]) -> Status {
         learners: BTreeMap::new(),
         heard: BTreeSet::new(),
         just_heard: BTreeSet::new(),
+        voter_sets: voters.iter().copied().map(u64::from).collect(),
         stopped: None,
     }
 }

@@ -58,6 +58,7 @@ impl Membership {
             last_index: applied,
             last_term: self.term,
             voters: self.voters.clone(),
+            voter_sets: self.voters.keys().copied().collect(),
             learners: self.learners.clone(),
             just_heard: reachable.clone(),
             heard: reachable,

@@ -3,10 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tonic::transport::Channel;
+
+use crate::voters::VoterSets;
 
 /// The replicated state machine. Every manager applies the same entries at the same indexes, one at a time.
 ///
@@ -89,6 +92,14 @@ pub enum DiskState {
     Hangs,
 }
 
+/// The round trip to another member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RoundTrip {
+    pub time: Duration,
+    /// False if the member did not respond to the latest measurement.
+    pub is_current: bool,
+}
+
 /// This manager's view of Raft. Other managers may know more.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
@@ -104,6 +115,8 @@ pub struct Status {
     pub last_index: u64,
     pub last_term: u64,
     pub voters: BTreeMap<u64, Member>,
+    /// Decides which of the `voters` are a quorum.
+    pub voter_sets: VoterSets,
     pub learners: BTreeMap<u64, Member>,
     /// On the leader: its own ID, and the IDs of the managers that responded to it within the last election timeout.
     /// Empty on other managers.
@@ -112,4 +125,11 @@ pub struct Status {
     pub just_heard: BTreeSet<u64>,
     /// Why Raft stopped by itself, for example a damaged file or a failed flush.
     pub stopped: Option<String>,
+}
+
+impl Status {
+    /// Whether this manager is the leader and hears from a majority.
+    pub fn leads_with_majority(&self) -> bool {
+        self.role == Role::Leader && self.voter_sets.is_quorum(|id| self.heard.contains(&id))
+    }
 }

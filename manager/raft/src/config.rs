@@ -1,9 +1,8 @@
 //! The configuration that a Raft node starts with.
 
 use crate::disk_space::{FreeSpace, RESERVE_BYTES};
-use std::ops::RangeInclusive;
+use crate::timing::Timing;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use tokio::sync::watch;
 use zeroize::Zeroizing;
@@ -54,63 +53,6 @@ impl StoreKey {
 impl std::fmt::Debug for StoreKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("StoreKey(…)")
-    }
-}
-
-/// Raft's timeouts, in milliseconds.
-///
-/// For `election_max_ms` after the leader's last message, its followers vote for nobody else (the leader's lease). Then
-/// a follower waits for a random time between `election_min_ms` and `election_max_ms` and starts an election. Unless the
-/// leader refuses connections, the follower also waits until [`Timing::LEADER_SILENCE`] has passed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Timing {
-    /// Interval of heartbeats, and how long each may go unanswered.
-    pub heartbeat_ms: u64,
-    pub election_min_ms: u64,
-    pub election_max_ms: u64,
-    /// Limit for a proposal, a read index or a step of a membership change. After this time the outcome counts as
-    /// unknown.
-    pub request_ms: u64,
-}
-
-impl Timing {
-    /// The election timeouts that an operator can choose. With a longer one, an election would outlast the requests of
-    /// clients.
-    pub const ELECTION_TIMEOUTS: RangeInclusive<Duration> =
-        Duration::from_millis(250)..=Duration::from_secs(5);
-
-    /// How long followers wait at least for a leader that is silent but does not refuse connections. It may only be stalled.
-    pub const LEADER_SILENCE: Duration = Duration::from_secs(2);
-
-    /// Lengthens the election timeouts so that the shortest is `timeout`, within [`Self::ELECTION_TIMEOUTS`].
-    ///
-    /// The heartbeat stays as it is, so that managers with different timeouts can work together.
-    #[must_use]
-    pub fn with_election_timeout(self, timeout: Duration) -> Self {
-        let capped = timeout.min(*Self::ELECTION_TIMEOUTS.end());
-        let election_min_ms = self.election_min_ms.max(u64::try_from(capped.as_millis()).unwrap_or(u64::MAX));
-        // The range grows by the same factor as its lower end.
-        let spread = self.election_max_ms.saturating_sub(self.election_min_ms);
-        let stretched = spread.saturating_mul(election_min_ms) / self.election_min_ms.max(1);
-        Self { election_min_ms, election_max_ms: election_min_ms + stretched, ..self }
-    }
-
-    /// How much later than with the default timeouts a lost leader may be replaced. Both its lease and the pause before a
-    /// manager becomes a candidate are longer.
-    pub fn election_delay(&self) -> Duration {
-        Duration::from_millis(self.election_max_ms.saturating_sub(Self::default().election_max_ms)) * 2
-    }
-
-    /// The longest time that an election takes. It covers the wait for the lost leader and the voting.
-    pub fn longest_election(&self) -> Duration {
-        let election_max = Duration::from_millis(self.election_max_ms);
-        Self::LEADER_SILENCE.max(election_max * 2) + election_max * 2
-    }
-}
-
-impl Default for Timing {
-    fn default() -> Self {
-        Self { heartbeat_ms: 100, election_min_ms: 250, election_max_ms: 400, request_ms: 4_000 }
     }
 }
 

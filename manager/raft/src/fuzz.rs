@@ -1,11 +1,12 @@
 //! Entry point for fuzzing: reads arbitrary bytes as an encrypted log record, as a decrypted one, and as a message from
 //! another manager.
 
-use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use openraft::raft::AppendEntriesRequest;
 
 use crate::cipher::RecordCipher;
 use crate::config::StoreKey;
-use crate::types::{Entry, Types};
+use crate::types::{Entry, Types, Vote};
+use crate::wire::vote::VoteMessage;
 use crate::wire::{envelope, validate};
 
 /// # Panics
@@ -30,7 +31,7 @@ pub fn log_record(bytes: &[u8]) {
     if let Ok(append) = envelope::receive::<AppendEntriesRequest<Types>>(bytes, 1) {
         let _ = validate::append(append.from, &append.body).and_then(|()| validate::heartbeat(&append));
     }
-    if let Ok(vote) = envelope::receive::<VoteRequest<Types>>(bytes, 1) {
-        let _ = validate::vote(vote.from, &vote.body);
+    if let Ok(vote) = envelope::receive::<VoteMessage>(bytes, 1) {
+        let _ = validate::vote(vote.from, &vote.body.into_request(Vote::new_committed(1, 1)));
     }
 }

@@ -7,12 +7,14 @@ mod members;
 mod openraft_errors;
 mod read_batcher;
 mod report;
+mod role_changes;
 mod round_trips;
 mod snapshot_schedule;
 mod start;
 mod status;
-mod ticks;
+mod timers;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,13 +23,16 @@ use std::time::Duration;
 use swarm_proto::v1::raft_server::RaftServer;
 
 use openraft::async_runtime::WatchReceiver;
+use openraft::raft::linearizable_read::LinearizerOption;
 use openraft::{RaftMetrics, ReadPolicy};
 use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 
-use crate::api::{Committed, Dial, DiskState, Member, ReplicatedStateMachine, Role, SenderCheck, Status};
+use crate::api::{
+    Committed, Dial, DiskState, Member, ReplicatedStateMachine, Role, RoundTrip, SenderCheck, Status,
+};
 use crate::apply::Raft;
-use crate::config::{RaftConfig, StoreKey, Timing};
+use crate::config::{RaftConfig, StoreKey};
 use crate::disk_reserve::DiskReserve;
 use crate::disk_space::{largest_file, required_bytes, with_margin};
 use crate::error::{MemberError, ProposeError, ReadError, StartError, WaitError};
@@ -35,9 +40,11 @@ use crate::file_check::FileCheck;
 use crate::log::{LogHandle, RunEvidence};
 use crate::member_reports::MemberReports;
 use crate::node::read_batcher::ReadBatcher;
+use crate::node::round_trips::RoundTrips;
 use crate::snapshots::Snapshots;
+use crate::timing::Timing;
 use crate::types::{Command, Types};
-use crate::wire::{HeartbeatHandler, LeaderContact, RaftService, RaftServiceParts};
+use crate::wire::{RaftService, RaftServiceParts};
 
 /// Largest command, in bytes. The largest one creates a config. An entry with such a command must fit into one
 /// replication message.
@@ -56,19 +63,16 @@ pub struct RaftNode {
 
 struct Inner {
     id: u64,
-    timing: Timing,
+    round_trips: RoundTrips,
     raft: Raft,
     applied: watch::Receiver<u64>,
     status: watch::Receiver<Status>,
     log: LogHandle,
-    contact: LeaderContact,
     snapshots: Arc<Snapshots>,
     /// Index of the last entry on disk at the start. `None` if there was none.
     last_index_at_start: Option<u64>,
     /// Whether the entries found at the start have been applied again.
     caught_up: AtomicBool,
-    /// The timeouts that fit the measured round trips to the voters.
-    suitable_timing: watch::Receiver<Timing>,
     disk: watch::Receiver<DiskState>,
     reserve: DiskReserve,
     /// See [`RaftConfig`].
@@ -81,8 +85,7 @@ struct Inner {
     reports: MemberReports,
     run_evidence: RunEvidence,
     reads: ReadBatcher<Result<u64, ReadError>>,
-    /// Held during a membership change. openraft makes a change in two steps, and the steps of two changes must not
-    /// mix.
+    /// Held during a membership change, so that changes do not mix.
     changing: Mutex<()>,
     /// Held during a shutdown, so that a second call waits for the first.
     closing: Mutex<()>,
@@ -145,8 +148,12 @@ impl RaftNode {
             let (_, leader) = self.leader();
             return Err(ProposeError::NotLeader(leader));
         }
-        let write = self.inner.raft.client_write(Command(command.into()));
-        match timeout(self.inner.request_timeout(), write).await {
+        // openraft would take the entry until its longer lease ends, and the caller would not learn the outcome.
+        if status::has_lost_majority(&self.inner.raft.metrics().borrow_watched(), &self.timing()) {
+            return Err(ProposeError::NotLeader(None));
+        }
+        let limit = self.inner.request_timeout() + self.timing().transfer_time(command.len());
+        match timeout(limit, self.inner.raft.client_write(Command(command.into()))).await {
             Ok(Ok(response)) => Ok(Committed { index: response.log_id.index, reply: response.data.0 }),
             Ok(Err(error)) => Err(openraft_errors::propose_error(error)),
             Err(_) => Err(ProposeError::Unknown),
@@ -160,7 +167,9 @@ impl RaftNode {
     }
 
     async fn ask_for_read_index(&self) -> Result<u64, ReadError> {
-        let confirmation = self.inner.raft.get_read_linearizer(ReadPolicy::ReadIndex);
+        let option =
+            LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(self.timing().election_max());
+        let confirmation = self.inner.raft.get_read_linearizer(option);
         match timeout(self.inner.request_timeout(), confirmation).await {
             Ok(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
             Ok(Err(error)) => Err(openraft_errors::read_error(error)),
@@ -253,7 +262,7 @@ impl RaftNode {
     pub fn status(&self) -> Status {
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
-        status::status(&metrics, self.inner.progress(), &self.inner.timing)
+        status::status(&metrics, self.inner.progress(), &self.timing())
     }
 
     /// This manager's own Raft ID.
@@ -279,28 +288,28 @@ impl RaftNode {
         self.inner.status.clone()
     }
 
-    /// The timeouts in use: those of the configuration, or longer ones, if measurements before this start showed that
-    /// the voters are far apart.
+    /// The timeouts in use: those of the configuration, lengthened for the round trip to the farthest member.
     pub fn timing(&self) -> Timing {
-        self.inner.timing
+        self.inner.timing()
     }
 
-    /// The timeouts that a start would choose now. openraft cannot change them while it runs. If they differ much from
-    /// [`RaftNode::timing`], restart this manager.
-    pub fn suitable_timing(&self) -> Timing {
-        *self.inner.suitable_timing.borrow()
+    /// Changes with [`RaftNode::timing`].
+    pub fn watch_timing(&self) -> watch::Receiver<Timing> {
+        self.inner.round_trips.watch_timing()
+    }
+
+    /// The round trips to the other members, by Raft ID. Members that have never responded are missing.
+    pub fn round_trips(&self) -> BTreeMap<u64, RoundTrip> {
+        self.inner.round_trips.measured()
     }
 
     /// The gRPC service that other managers call. `check` decides whether a connection may speak for a Raft ID.
     pub fn service(&self, check: SenderCheck) -> RaftServer<RaftService> {
-        let heartbeats = HeartbeatHandler {
-            raft: self.inner.raft.clone(),
-            log: self.inner.log.clone(),
-            contact: self.inner.contact.clone(),
-        };
         let parts = RaftServiceParts {
             own_id: self.inner.id,
-            heartbeats,
+            raft: self.inner.raft.clone(),
+            log: self.inner.log.clone(),
+            timing: self.watch_timing(),
             disk: self.inner.disk.clone(),
             reserve: self.inner.reserve.clone(),
             files: self.inner.files.clone(),
@@ -317,7 +326,7 @@ impl RaftNode {
     pub async fn shutdown(&self) {
         let _guard = self.inner.closing.lock().await;
         if let Some(to) = self.inner.choose_successor()
-            && let Err(error) = members::hand_over(&self.inner, to, HAND_OVER).await
+            && let Err(error) = members::hand_over(&self.inner, to, self.inner.hand_over_timeout()).await
         {
             tracing::warn!(%error, "could not transfer leadership before stopping");
         }
@@ -340,14 +349,23 @@ impl Inner {
         status::Progress { applied: *self.applied.borrow(), last: self.log.last() }
     }
 
+    fn timing(&self) -> Timing {
+        self.round_trips.timing()
+    }
+
     fn request_timeout(&self) -> Duration {
-        Duration::from_millis(self.timing.request_ms)
+        let timing = self.timing();
+        timing.plus_round_trips(Duration::from_millis(timing.request_ms), 4)
+    }
+
+    fn hand_over_timeout(&self) -> Duration {
+        self.timing().plus_round_trips(HAND_OVER, 3)
     }
 
     fn choose_successor(&self) -> Option<u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        status::choose_successor(&metrics, &self.timing)
+        status::choose_successor(&metrics, &self.timing())
     }
 
     fn stop_reason(&self) -> String {

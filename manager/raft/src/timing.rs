@@ -1,59 +1,141 @@
-//! Adapts Raft's timeouts to the round-trip times between managers.
-//!
-//! openraft fixes its timeouts when it starts, so new measurements take effect at the next start.
+//! Derives Raft's timeouts from the configuration and from the round trip between the managers.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use crate::config::Timing;
+/// Shorter round trips fit into the configured timeouts.
+const MIN_ROUND_TRIP: Duration = Duration::from_millis(10);
+/// The election timeout grows by this many round trips: enough for the pre-votes, the votes and a lost packet.
+const TRIPS_PER_ELECTION: u32 = 4;
+/// With 1 % loss, TCP moves about twelve packets in a round trip. This is half of that.
+const MIN_BYTES_PER_TRIP: usize = 8 * 1024;
+/// Ten thousand entries of the usual size, which is the most that follow a snapshot by default.
+const CATCH_UP_BYTES: usize = 8 << 20;
 
-/// An election timeout lasts at least this many round trips: enough for a heartbeat, a few lost heartbeats, and the
-/// votes.
-const TRIPS_PER_ELECTION: u32 = 10;
-/// A heartbeat interval lasts at least this many round trips. openraft abandons a heartbeat that takes longer than the
-/// interval.
-const TRIPS_PER_HEARTBEAT: u32 = 2;
-/// Number of measurements kept for each voter: those of the last two minutes.
-const MAX_SAMPLES: usize = 12;
-
-/// Returns the given timeouts, lengthened if `round_trip` is too long for them.
-pub fn adapt_timing(given: Timing, round_trip: Duration) -> Timing {
-    let timing = given.with_election_timeout(round_trip.saturating_mul(TRIPS_PER_ELECTION));
-    let suitable_ms =
-        u64::try_from(round_trip.saturating_mul(TRIPS_PER_HEARTBEAT).as_millis()).unwrap_or(u64::MAX);
-    // A follower must miss several heartbeats before it starts an election.
-    let heartbeat_ms = suitable_ms.min(timing.election_min_ms / 4);
-    Timing { heartbeat_ms: given.heartbeat_ms.max(heartbeat_ms), ..timing }
+/// Raft's timeouts, in milliseconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Timing {
+    pub heartbeat_ms: u64,
+    /// An election that finds no leader is repeated after a random time between this and `election_max_ms`.
+    pub election_min_ms: u64,
+    /// Also the time after which the leader counts a silent manager as unreachable.
+    pub election_max_ms: u64,
+    /// Limit for a proposal, a read index or a step of a membership change. After this time the outcome counts as
+    /// unknown.
+    pub request_ms: u64,
+    /// The round trip that these timeouts allow for. 0 in a configuration.
+    pub round_trip_ms: u64,
 }
 
-/// Whether the election timeouts differ by more than a quarter. Smaller differences are not worth a restart.
-pub fn differs_much(current: &Timing, suitable: &Timing) -> bool {
-    current.election_min_ms.abs_diff(suitable.election_min_ms) * 4 > current.election_min_ms
-}
+impl Timing {
+    pub const DEFAULT: Self = Self {
+        heartbeat_ms: 100,
+        election_min_ms: 250,
+        election_max_ms: 400,
+        request_ms: 4_000,
+        round_trip_ms: 0,
+    };
 
-/// Round trips to the voters that this manager reaches. Only the shortest round trip to each voter counts: load or a
-/// flood makes round trips longer, and nothing makes them shorter.
-#[derive(Debug, Default)]
-pub struct RoundTrips(BTreeMap<u64, VecDeque<Duration>>);
+    /// The election timeouts that an operator can choose. With a longer one, an election would outlast the requests of
+    /// clients.
+    pub const ELECTION_TIMEOUTS: RangeInclusive<Duration> =
+        Duration::from_millis(250)..=Duration::from_secs(5);
 
-impl RoundTrips {
-    pub fn record(&mut self, id: u64, trip: Duration) {
-        let trips = self.0.entry(id).or_default();
-        if trips.len() >= MAX_SAMPLES {
-            trips.pop_front();
+    /// How long followers wait at least for a leader that is silent but does not refuse connections. It may only be stalled.
+    pub const LEADER_SILENCE: Duration = Duration::from_secs(2);
+
+    /// Lengthens the election timeouts so that the shortest is `timeout`, within [`Self::ELECTION_TIMEOUTS`].
+    ///
+    /// The heartbeat stays as it is, so that managers with different timeouts can work together.
+    #[must_use]
+    pub fn with_election_timeout(self, timeout: Duration) -> Self {
+        let election_min_ms = self.election_min_ms.max(to_ms(timeout.min(*Self::ELECTION_TIMEOUTS.end())));
+        // The range grows by the same factor as its lower end.
+        let spread = self.election_max_ms.saturating_sub(self.election_min_ms);
+        let stretched = spread.saturating_mul(election_min_ms) / self.election_min_ms.max(1);
+        Self { election_min_ms, election_max_ms: election_min_ms + stretched, ..self }
+    }
+
+    /// Lengthens configured timeouts for managers that are this far apart.
+    #[must_use]
+    pub fn with_round_trip(self, round_trip: Duration) -> Self {
+        if round_trip < MIN_ROUND_TRIP {
+            return self;
         }
-        trips.push_back(trip);
+        let far = Self { round_trip_ms: to_ms(round_trip), ..self };
+        far.with_election_timeout(far.plus_round_trips(self.election_min(), TRIPS_PER_ELECTION))
     }
 
-    /// Forgets all members that are no longer voters.
-    pub fn retain(&mut self, is_voter: impl Fn(u64) -> bool) {
-        self.0.retain(|id, _| is_voter(*id));
+    /// The deadline for an exchange between managers that takes `trips` round trips, and at most `local` without latency.
+    pub fn plus_round_trips(&self, local: Duration, trips: u32) -> Duration {
+        local + Duration::from_millis(self.round_trip_ms) * trips
     }
 
-    /// The round trip to the farthest voter.
-    pub fn largest(&self) -> Option<Duration> {
-        self.0.values().filter_map(|trips| trips.iter().min()).max().copied()
+    /// How much later than with the default timeouts a lost leader may be replaced.
+    pub fn election_delay(&self) -> Duration {
+        self.election_max().saturating_sub(Self::DEFAULT.election_max()) * 2
     }
+
+    /// The longest time that an election takes. It covers the wait for the lost leader and the voting.
+    pub fn longest_election(&self) -> Duration {
+        self.leader_patience() + self.election_max() * 2
+    }
+
+    /// The usual time from the loss of the leader's host to the next committed change: the wait, the first follower's turn,
+    /// and one round trip each for pre-votes, votes and the entry.
+    pub fn failover(&self) -> Duration {
+        self.plus_round_trips(self.leader_patience() + self.turn(), 3)
+    }
+
+    /// How long a new member may take to receive a snapshot and the log after it.
+    pub fn catch_up(&self) -> Duration {
+        Duration::from_secs(60) + self.transfer_time(CATCH_UP_BYTES)
+    }
+
+    pub(crate) fn election_min(&self) -> Duration {
+        Duration::from_millis(self.election_min_ms)
+    }
+
+    pub(crate) fn election_max(&self) -> Duration {
+        Duration::from_millis(self.election_max_ms)
+    }
+
+    /// A follower probes its leader after this silence. The leader has one heartbeat in flight, so heartbeats come at most
+    /// once in a round trip.
+    pub(crate) fn heartbeat_overdue(&self) -> Duration {
+        let extra = Duration::from_millis(self.round_trip_ms) * 3 / 2;
+        (self.election_min() * 3 / 4).saturating_sub(extra)
+    }
+
+    /// How long followers wait for a silent leader.
+    pub(crate) fn leader_patience(&self) -> Duration {
+        Self::LEADER_SILENCE.max(self.election_max())
+    }
+
+    /// The time between the campaigns of two followers. It exceeds a round trip, so that they do not split the vote.
+    pub(crate) fn turn(&self) -> Duration {
+        self.election_min() / TRIPS_PER_ELECTION
+    }
+
+    /// Limit for a heartbeat or a vote, including a new connection.
+    pub(crate) fn response_timeout(&self) -> Duration {
+        self.plus_round_trips(Duration::from_secs(1), 4).max(self.election_max())
+    }
+
+    /// How much longer a message of this size may take on a distant, lossy link.
+    pub(crate) fn transfer_time(&self, bytes: usize) -> Duration {
+        self.plus_round_trips(Duration::ZERO, u32::try_from(bytes / MIN_BYTES_PER_TRIP).unwrap_or(u32::MAX))
+    }
+}
+
+impl Default for Timing {
+    fn default() -> Self {
+        Self::DEFAULT
+    }
+}
+
+fn to_ms(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -62,8 +144,9 @@ mod tests {
 
     use super::*;
 
-    const GIVEN: Timing =
-        Timing { heartbeat_ms: 60, election_min_ms: 250, election_max_ms: 450, request_ms: 5_000 };
+    fn ms(ms: u64) -> Duration {
+        Duration::from_millis(ms)
+    }
 
     #[test]
     fn chosen_election_timeout_keeps_the_heartbeat_and_is_never_shortened() {
@@ -72,67 +155,35 @@ mod tests {
         assert_eq!(default.election_delay(), Duration::ZERO);
         let long = default.with_election_timeout(Duration::from_secs(2));
         assert_eq!(long, Timing { election_min_ms: 2_000, election_max_ms: 3_200, ..default });
-        assert_eq!(long.election_delay(), Duration::from_millis(5_600));
-        assert_eq!(adapt_timing(long, Duration::from_millis(40)), long);
+        assert_eq!(long.election_delay(), ms(5_600));
+        assert_eq!(long.with_round_trip(ms(40)).election_min(), ms(2_160));
     }
 
     #[test]
     fn near_managers_keep_the_configured_timing() {
-        for us in [0, 50, 900, 12_000, 25_000] {
-            assert_eq!(adapt_timing(GIVEN, Duration::from_micros(us)), GIVEN);
-        }
+        assert_eq!(Timing::DEFAULT.with_round_trip(ms(9)), Timing::DEFAULT);
     }
 
     #[test]
     fn distant_managers_get_longer_timeouts_up_to_a_limit() {
-        let far = adapt_timing(GIVEN, Duration::from_millis(100));
-        assert_eq!((far.heartbeat_ms, far.election_min_ms, far.election_max_ms), (200, 1_000, 1_800));
-        let farthest = adapt_timing(GIVEN, Duration::from_millis(2_600));
+        let at = |round_trip| Timing::DEFAULT.with_round_trip(ms(round_trip));
+        assert_eq!([80, 250, 400, 3_000].map(|trip| at(trip).election_max_ms), [912, 2_000, 2_960, 8_000]);
         assert_eq!(
-            (farthest.heartbeat_ms, farthest.election_min_ms, farthest.election_max_ms),
-            (1_250, 5_000, 9_000)
+            [0, 80, 250, 400].map(|trip| at(trip).failover().as_millis()),
+            [2_062, 2_382, 3_062, 4_622]
         );
-        assert_eq!(adapt_timing(GIVEN, Duration::MAX), farthest);
-    }
-
-    #[test]
-    fn small_differences_are_ignored() {
-        assert!(!differs_much(&GIVEN, &adapt_timing(GIVEN, Duration::from_millis(30))));
-        assert!(differs_much(&GIVEN, &adapt_timing(GIVEN, Duration::from_millis(40))));
-        assert!(differs_much(&adapt_timing(GIVEN, Duration::from_millis(40)), &GIVEN));
-    }
-
-    #[test]
-    fn largest_is_the_farthest_voters_shortest_round_trip() {
-        let ms = Duration::from_millis;
-        let mut round_trips = RoundTrips::default();
-        assert_eq!(round_trips.largest(), None);
-        round_trips.record(2, ms(4));
-        round_trips.record(3, ms(40));
-        // A flood that lasts for a minute.
-        for _ in 0..6 {
-            round_trips.record(2, ms(2_000));
-            round_trips.record(3, ms(2_000));
-        }
-        assert_eq!(round_trips.largest(), Some(ms(40)));
-        round_trips.retain(|id| id == 2);
-        assert_eq!(round_trips.largest(), Some(ms(4)));
-    }
-
-    #[test]
-    fn old_measurements_are_forgotten() {
-        let mut round_trips = RoundTrips::default();
-        round_trips.record(2, Duration::from_millis(4));
-        (0..MAX_SAMPLES).for_each(|_| round_trips.record(2, Duration::from_millis(100)));
-        assert_eq!(round_trips.largest(), Some(Duration::from_millis(100)));
+        assert_eq!(at(400).transfer_time(1 << 20), ms(51_200));
     }
 
     proptest! {
         #[test]
-        fn openraft_accepts_every_adapted_timing(us in 0u64..10_000_000) {
-            let timing = adapt_timing(GIVEN, Duration::from_micros(us));
-            prop_assert!(timing.heartbeat_ms * 2 < timing.election_min_ms);
-            prop_assert!(timing.election_min_ms < timing.election_max_ms);
+        fn timeouts_outlast_the_round_trips_that_they_cover(round_trip in (0u64..1_000).prop_map(ms)) {
+            let timing = Timing::DEFAULT.with_round_trip(round_trip);
+            prop_assert!(timing.heartbeat_overdue() > round_trip.max(ms(timing.heartbeat_ms)));
+            prop_assert!(timing.turn() > round_trip);
+            prop_assert!(timing.election_min() > round_trip * 2);
+            // A new connection takes three round trips.
+            prop_assert!(timing.response_timeout() > round_trip * 4);
         }
     }
 }

@@ -42,11 +42,21 @@ pub struct Host {
 }
 
 /// A stall of a busy machine starts no election.
-const LONG_TIMING: Timing =
-    Timing { heartbeat_ms: 100, election_min_ms: 2_000, election_max_ms: 3_200, request_ms: 15_000 };
+const LONG_TIMING: Timing = Timing {
+    heartbeat_ms: 100,
+    election_min_ms: 2_000,
+    election_max_ms: 3_200,
+    request_ms: 15_000,
+    ..Timing::DEFAULT
+};
 /// An election ends before a call gives up, but a stall of two seconds can start one.
-const SHORT_TIMING: Timing =
-    Timing { heartbeat_ms: 40, election_min_ms: 200, election_max_ms: 400, request_ms: 3_000 };
+const SHORT_TIMING: Timing = Timing {
+    heartbeat_ms: 40,
+    election_min_ms: 200,
+    election_max_ms: 400,
+    request_ms: 3_000,
+    ..Timing::DEFAULT
+};
 
 /// What a manager keeps across restarts, besides its directory and certificate.
 #[derive(Clone)]

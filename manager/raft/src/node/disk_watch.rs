@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-use super::{HAND_OVER, Inner, members};
+use super::{Inner, members};
 use crate::api::DiskState;
 use crate::config::RaftConfig;
 use crate::disk_reserve::DiskReserve;
@@ -152,7 +152,7 @@ fn check_space(was_full: bool, config: &RaftConfig) -> Option<Space> {
 async fn try_hand_over(node: &Weak<Inner>) -> bool {
     let Some(node) = node.upgrade() else { return false };
     let Some(to) = node.choose_successor() else { return false };
-    if let Err(error) = members::transfer_leader(&node, to, HAND_OVER).await {
+    if let Err(error) = members::transfer_leader(&node, to, node.hand_over_timeout()).await {
         tracing::warn!(%error, "the disk is not writable, and the leadership transfer may have failed");
     }
     true

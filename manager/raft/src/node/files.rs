@@ -7,7 +7,6 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
 
 use super::RaftNode;
-use crate::api::Role;
 use crate::file_check::FileStatus;
 use crate::log::RunEvidence;
 use crate::member_reports::MemberReport;
@@ -17,8 +16,7 @@ impl RaftNode {
     /// This manager's report about the log of another member, encoded. `is_wanted` says that the other node should be a
     /// manager. If so, and `id` is not in the membership, the report tells that node to join again.
     pub fn report_on(&self, id: u64, is_wanted: bool) -> Vec<u8> {
-        let status = self.status();
-        let leads_with_majority = status.role == Role::Leader && 2 * status.heard.len() > status.voters.len();
+        let leads_with_majority = self.status().leads_with_majority();
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
         let memberships = [&metrics.membership_config, &metrics.committed_membership_config];

@@ -1,22 +1,23 @@
 //! Changes the members of the group and its leader.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Weak;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
-use openraft::{ChangeMembers, RaftMetrics};
+use openraft::{ChangeMembers, RaftMetrics, ServerState};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Inner;
 use super::openraft_errors::{ChangeError, fatal_reason, member_error};
+use super::role_changes::RoleChanges;
 use crate::api::Member;
 use crate::error::MemberError;
 use crate::types::{StoredMembership, Types};
 
-/// How long a new member may take to receive a snapshot and the log after it.
-const CATCH_UP: Duration = Duration::from_secs(60);
+const FINISH_RETRY: Duration = Duration::from_millis(500);
 
 pub async fn bootstrap(node: &Inner, me: Member) -> Result<(), MemberError> {
     node.raft.initialize(BTreeMap::from([(node.id, me)])).await.map_err(|error| match error {
@@ -84,7 +85,7 @@ pub async fn promote(node: &Inner, id: u64) -> Result<(), MemberError> {
     });
     // Only the leader's membership is known to be current. On any other manager, the wait below returns `NotLeader`.
     if is_voter && node.is_leader() {
-        return Ok(());
+        return wait_until_settled(node).await;
     }
     if !is_member && node.is_leader() {
         return Err(MemberError::Refused(format!("Raft ID {id} is not a member; add it as a learner first")));
@@ -99,7 +100,7 @@ pub async fn remove(node: &Inner, id: u64) -> Result<(), MemberError> {
     });
     // Only the leader's membership is known to be current.
     if !is_member && node.is_leader() {
-        return Ok(());
+        return wait_until_settled(node).await;
     }
     if voters == BTreeSet::from([id]) {
         return Err(MemberError::Refused(
@@ -110,6 +111,44 @@ pub async fn remove(node: &Inner, id: u64) -> Result<(), MemberError> {
     let members =
         if voters.contains(&id) { ChangeMembers::RemoveVoters(ids) } else { ChangeMembers::RemoveNodes(ids) };
     change(node, members).await
+}
+
+/// Completes any change of members that was left in its joint configuration, until Raft stops. openraft never does that by
+/// itself, and the group would keep needing a majority of the old voters too.
+pub async fn finish_changes(node: Weak<Inner>, mut roles: RoleChanges) {
+    while let Some(node) = node.upgrade() {
+        let result = finish_change(&node).await;
+        drop(node);
+        if let Err(error) = result {
+            tracing::warn!(%error, "could not complete an interrupted change of Raft's members yet");
+            tokio::time::sleep(FINISH_RETRY).await;
+        } else if roles.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn finish_change(node: &Inner) -> Result<(), MemberError> {
+    if !metrics(node, is_joint) || !node.is_leader() {
+        return Ok(());
+    }
+    // Any change of voters starts from the new set, and drops the old one.
+    change(node, ChangeMembers::RemoveVoters(BTreeSet::new())).await?;
+    tracing::info!("completed an interrupted change of Raft's members");
+    Ok(())
+}
+
+fn is_joint(metrics: &RaftMetrics<Types>) -> bool {
+    metrics.membership_config.get_joint_config().len() > 1
+}
+
+/// Waits until the members that this leader uses are committed and final.
+async fn wait_until_settled(node: &Inner) -> Result<(), MemberError> {
+    let is_settled =
+        |m: &RaftMetrics<Types>| !is_joint(m) && m.membership_config == m.committed_membership_config;
+    let until = Instant::now() + node.request_timeout();
+    wait(node, until, |m| is_settled(m) || m.state != ServerState::Leader).await?;
+    if metrics(node, is_settled) && node.is_leader() { Ok(()) } else { Err(MemberError::Unknown) }
 }
 
 /// Returns once `to` leads.
@@ -186,11 +225,13 @@ async fn wait_until_caught_up(node: &Inner, id: u64) -> Result<(), MemberError> 
         let has_lost_leadership = m.current_leader != Some(m.id);
         has_lost_leadership || matched(m).map(|entry| entry.index) >= target_index
     };
-    match wait(node, Instant::now() + CATCH_UP, done).await {
+    let limit = node.timing().catch_up();
+    match wait(node, Instant::now() + limit, done).await {
         Ok(()) if node.is_leader() => Ok(()),
         Ok(()) => Err(MemberError::NotLeader(current_leader(node))),
         Err(MemberError::Unknown) => Err(MemberError::Refused(format!(
-            "Raft ID {id} did not catch up within {CATCH_UP:?}; check that this manager can reach it"
+            "Raft ID {id} did not catch up within {} s; check that this manager can reach it",
+            limit.as_secs()
         ))),
         Err(error) => Err(error),
     }

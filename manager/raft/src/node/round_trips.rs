@@ -1,100 +1,151 @@
-//! Measures the round trips to the other voters and stores them for the next start.
+//! Measures the round trips to the other members, and keeps the timeouts fit for the longest.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
-use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinSet};
 
-use crate::api::Member;
+use super::role_changes::RoleChanges;
+use crate::api::RoundTrip;
 use crate::apply::Raft;
-use crate::config::Timing;
 use crate::round_trip_file;
-use crate::timing::{RoundTrips, adapt_timing, differs_much};
-use crate::types::Types;
-use crate::wire::{ConnectionPurpose, PeerConnections, measure_round_trip};
+use crate::timing::Timing;
+use crate::wire::{ConnectionPurpose, PeerConnection, PeerConnections, measure_round_trip};
 
-const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
+const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
+/// A busy CPU causes smaller changes.
+const MIN_CHANGE_MS: u64 = 30;
 
-/// The configured timeouts, and the directory that holds the measured round trip.
+/// Clones share the measurements.
 #[derive(Clone)]
-pub struct TimingSource {
-    pub configured: Timing,
-    pub dir: PathBuf,
+pub struct RoundTrips {
+    configured: Timing,
+    /// The longest round trip of the previous run. It stands in for members that have not responded yet.
+    remembered: Duration,
+    timing: watch::Sender<Timing>,
+    /// Has an entry for each other member. `None` until that member has responded.
+    members: Arc<Mutex<BTreeMap<u64, Option<RoundTrip>>>>,
 }
 
-impl TimingSource {
-    /// The timeouts that Raft starts with.
-    pub fn at_start(&self) -> Timing {
-        let known = round_trip_file::read(&self.dir);
-        known.map_or(self.configured, |round_trip| adapt_timing(self.configured, round_trip))
+impl RoundTrips {
+    pub fn new(configured: Timing, remembered: Duration) -> Self {
+        let timing = watch::Sender::new(configured.with_round_trip(remembered));
+        Self { configured, remembered, timing, members: Arc::default() }
     }
-}
 
-/// Measures until Raft stops. The receiver holds the timeouts that fit the measurements.
-pub fn measure(
-    raft: &Raft,
-    connections: PeerConnections,
-    timing_source: TimingSource,
-) -> watch::Receiver<Timing> {
-    let (sender, receiver) = watch::channel(timing_source.at_start());
-    let metrics = raft.metrics();
-    // Used only to notice that Raft has stopped. These metrics do not change with every entry.
-    let mut server_metrics = raft.server_metrics();
-    tokio::spawn(async move {
-        let mut round_trips = RoundTrips::default();
+    pub fn timing(&self) -> Timing {
+        *self.timing.borrow()
+    }
+
+    pub fn watch_timing(&self) -> watch::Receiver<Timing> {
+        self.timing.subscribe()
+    }
+
+    pub fn measured(&self) -> BTreeMap<u64, RoundTrip> {
+        self.members.lock().iter().filter_map(|(id, trip)| Some((*id, (*trip)?))).collect()
+    }
+
+    /// Measures until Raft stops. Each member has its own task, so that a silent one delays no other.
+    pub async fn measure(self, raft: Raft, mut roles: RoleChanges, connections: PeerConnections) {
+        let mut tasks = JoinSet::new();
+        let mut running: BTreeMap<u64, AbortHandle> = BTreeMap::new();
         loop {
-            let voters = voters(&metrics.borrow_watched());
-            round_trips.retain(|id| voters.iter().any(|(voter, _)| *voter == id));
-            let trips = voters.iter().map(|(id, member)| {
-                let connection = connections.connection(*id, member, ConnectionPurpose::Control);
-                async move { (*id, measure_round_trip(&connection).await) }
-            });
-            for (id, trip) in join_all(trips).await {
-                if let Some(trip) = trip {
-                    round_trips.record(id, trip);
+            let membership = raft.metrics().borrow_watched().membership_config.clone();
+            for (id, task) in &running {
+                if membership.get_node(id).is_none() {
+                    task.abort();
+                    self.forget(*id);
                 }
             }
-            if let Some(largest) = round_trips.largest() {
-                update_suitable_timing(&sender, &timing_source, largest).await;
-            }
-            let pause = tokio::time::sleep(MEASURE_INTERVAL);
-            tokio::pin!(pause);
-            loop {
-                tokio::select! {
-                    () = &mut pause => break,
-                    changed = server_metrics.changed() => if changed.is_err() { return },
+            running.retain(|id, _| membership.get_node(id).is_some());
+            for (id, member) in membership.nodes() {
+                if id != raft.node_id() && !running.contains_key(id) {
+                    self.members.lock().insert(*id, None);
+                    let connection = connections.connection(*id, member, ConnectionPurpose::Control);
+                    running.insert(*id, tasks.spawn(self.clone().measure_member(*id, connection)));
                 }
+            }
+            while tasks.try_join_next().is_some() {}
+            if roles.changed().await.is_err() {
+                return;
             }
         }
-    });
-    receiver
+    }
+
+    async fn measure_member(self, id: u64, connection: Arc<PeerConnection>) {
+        let mut known = Duration::ZERO;
+        loop {
+            let measured = measure_round_trip(&connection, known).await;
+            known = measured.unwrap_or(known);
+            self.record(id, measured);
+            tokio::time::sleep(MEASURE_INTERVAL).await;
+        }
+    }
+
+    /// A member that does not respond keeps its last round trip, because it may return at any time.
+    fn record(&self, id: u64, measured: Option<Duration>) {
+        let mut members = self.members.lock();
+        let Some(trip) = members.get_mut(&id) else { return };
+        let time = measured.or(trip.map(|last| last.time));
+        *trip = time.map(|time| RoundTrip { time, is_current: measured.is_some() });
+        self.adapt(&members);
+    }
+
+    fn forget(&self, id: u64) {
+        let mut members = self.members.lock();
+        members.remove(&id);
+        self.adapt(&members);
+    }
+
+    fn adapt(&self, members: &BTreeMap<u64, Option<RoundTrip>>) {
+        let longest = members
+            .values()
+            .map(|trip| trip.map_or(self.remembered, |trip| trip.time))
+            .max()
+            .unwrap_or_default();
+        self.timing.send_replace(self.configured.with_round_trip(longest));
+    }
 }
 
-async fn update_suitable_timing(
-    sender: &watch::Sender<Timing>,
-    timing_source: &TimingSource,
-    largest: Duration,
-) {
-    let suitable = adapt_timing(timing_source.configured, largest);
-    if !differs_much(&sender.borrow(), &suitable) {
-        return;
+/// Saves the round trip for the next start whenever it has changed by a quarter, until the node is dropped.
+pub async fn remember(mut timing: watch::Receiver<Timing>, dir: PathBuf) {
+    let mut saved_ms = timing.borrow().round_trip_ms;
+    while timing.changed().await.is_ok() {
+        let current_ms = timing.borrow_and_update().round_trip_ms;
+        if current_ms.abs_diff(saved_ms) <= saved_ms / 4 + MIN_CHANGE_MS {
+            continue;
+        }
+        saved_ms = current_ms;
+        tracing::info!(round_trip_ms = current_ms, "adapted Raft's timeouts to the farthest manager");
+        let dir = dir.clone();
+        let write = move || round_trip_file::write(&dir, Duration::from_millis(current_ms));
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
+            tracing::warn!(%error, "could not save the round trip between managers for the next start");
+        }
     }
-    let dir = timing_source.dir.clone();
-    let written = tokio::task::spawn_blocking(move || round_trip_file::write(&dir, largest)).await;
-    if let Ok(Err(error)) = written {
-        tracing::warn!(%error, "could not save the round-trip time between managers for the next start");
-        return;
-    }
-    tracing::info!(round_trip = ?largest, election_ms = suitable.election_min_ms,
-        "the round-trip time between managers has changed; Raft's timeouts will be adjusted at the next start");
-    sender.send_replace(suitable);
 }
 
-fn voters(metrics: &RaftMetrics<Types>) -> Vec<(u64, Member)> {
-    let membership = &metrics.membership_config;
-    let voters = membership.voter_ids().filter(|id| *id != metrics.id);
-    voters.filter_map(|id| Some((id, membership.get_node(&id)?.clone()))).collect()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timeouts_follow_the_farthest_member_until_it_leaves() {
+        let round_trips = RoundTrips::new(Timing::DEFAULT, Duration::from_millis(90));
+        round_trips.members.lock().extend([(2, None), (3, None)]);
+        let record = |id, ms: Option<u64>| {
+            round_trips.record(id, ms.map(Duration::from_millis));
+            round_trips.timing().round_trip_ms
+        };
+        assert_eq!([record(2, Some(20)), record(3, Some(250)), record(3, Some(80))], [90, 250, 80]);
+        assert_eq!(record(3, None), 80);
+        assert!(!round_trips.measured()[&3].is_current);
+        round_trips.forget(3);
+        assert_eq!(record(3, Some(400)), 20, "a measurement that ends after the removal counts");
+    }
 }

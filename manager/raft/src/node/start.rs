@@ -6,7 +6,6 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 
 use futures::future::BoxFuture;
 use openraft::errors::Fatal;
@@ -16,35 +15,34 @@ use tokio::sync::{Mutex, watch};
 
 use super::read_batcher::ReadBatcher;
 use super::report::Reporter;
-use super::round_trips::TimingSource;
-use super::ticks::Ticker;
-use super::{Inner, RaftNode, disk_watch, round_trips, snapshot_schedule};
+use super::round_trips::{RoundTrips, remember};
+use super::timers::Timers;
+use super::{Inner, RaftNode, disk_watch, members, role_changes, snapshot_schedule};
 use crate::api::{Dial, DiskState, ReplicatedStateMachine};
 use crate::apply::{Applier, Raft};
-use crate::config::{RaftConfig, Timing};
+use crate::config::RaftConfig;
 use crate::disk_reserve::DiskReserve;
 use crate::error::StartError;
 use crate::file_check::{FileCheck, FileStatus};
 use crate::log::{DiskEngine, LogStore, RunEvidence, run_blocking};
 use crate::member_reports::MemberReports;
+use crate::round_trip_file;
 use crate::snapshots::Snapshots;
 use crate::types::Types;
-use crate::wire::{HeartbeatPause, LeaderContact, Network, PeerConnections};
+use crate::wire::{HeartbeatPause, Network, PeerConnections};
 
 /// Maximum number of entries in one message to another manager. The log also limits their bytes.
 const ENTRIES_PER_MESSAGE: u64 = 512;
-/// Shortest limit for an unanswered append. A slow disk needs time.
-const MIN_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns a box, because an `async fn` would be compiled again wherever it is awaited, here with all of openraft.
 pub fn start(
-    mut config: RaftConfig,
+    config: RaftConfig,
     machine: Box<dyn ReplicatedStateMachine>,
     dial: Arc<dyn Dial>,
 ) -> BoxFuture<'static, Result<RaftNode, StartError>> {
     Box::pin(async move {
-        let timing_source = TimingSource { configured: config.timing, dir: config.dir.clone() };
-        config.timing = timing_source.at_start();
+        let round_trips =
+            RoundTrips::new(config.timing, round_trip_file::read(&config.dir).unwrap_or_default());
         let raft_config = raft_config(&config)?;
         let Store { mut log, snapshots, run_evidence } = open_store(config.clone()).await?;
         let log_handle = log.handle();
@@ -53,13 +51,12 @@ pub fn start(
         let (disk_sender, disk) = watch::channel(DiskState::default());
         let snapshots = Arc::new(snapshots);
         let applier = Applier::new(machine, snapshots.clone(), progress, disk.clone());
-        let answer_timeout = MIN_ANSWER_TIMEOUT.max(Duration::from_millis(config.timing.election_max_ms * 5));
         let connections = PeerConnections::new(dial);
         let reports = MemberReports::default();
         let heartbeat_pause = HeartbeatPause::default();
         let network = Network {
             own_id: config.id,
-            answer_timeout,
+            timing: round_trips.watch_timing(),
             connections: connections.clone(),
             reports: reports.clone(),
             heartbeat_pause: heartbeat_pause.clone(),
@@ -71,33 +68,37 @@ pub fn start(
         let has_entries = log_state.last_log_id.is_some();
         let needs_check = config.awaits_file_check && has_entries;
         let files = FileCheck::new(initial_file_status(&run_evidence, voter_count, needs_check));
-        let contact = LeaderContact::default();
-        let ticker = Ticker {
+        let roles = role_changes::watch(&raft);
+        let timers = Timers {
             raft: raft.clone(),
-            timing: config.timing,
-            contact: contact.clone(),
+            timing: round_trips.watch_timing(),
             files: files.clone(),
             log: log_handle.clone(),
             connections: connections.clone(),
             heartbeat_pause,
         };
-        tokio::spawn(ticker.run());
+        tokio::spawn(timers.run(roles.clone()));
         snapshot_schedule::run(&raft, config.snapshot_settings.clone());
-        let suitable_timing = round_trips::measure(&raft, connections.clone(), timing_source);
-        let reporter = Reporter { timing: config.timing, log: log_handle.clone(), connections };
-        let status = reporter.run(&raft, applied.clone());
+        tokio::spawn(round_trips.clone().measure(raft.clone(), roles.clone(), connections.clone()));
+        tokio::spawn(remember(round_trips.watch_timing(), config.dir.clone()));
+        let reporter = Reporter {
+            metrics: raft.metrics(),
+            applied: applied.clone(),
+            timing: round_trips.watch_timing(),
+            log: log_handle.clone(),
+            connections,
+        };
+        let status = reporter.run(roles.clone());
         let inner = Arc::new(Inner {
             id: config.id,
-            timing: config.timing,
+            round_trips,
             raft,
             applied,
             status,
             log: log_handle,
-            contact,
             snapshots,
             last_index_at_start: log_state.last_log_id.map(|id| id.index),
             caught_up: AtomicBool::new(false),
-            suitable_timing,
             disk,
             reserve: DiskReserve::default(),
             reserve_bytes: config.reserve_bytes,
@@ -110,6 +111,7 @@ pub fn start(
             changing: Mutex::new(()),
             closing: Mutex::new(()),
         });
+        tokio::spawn(members::finish_changes(Arc::downgrade(&inner), roles));
         disk_watch::run(&inner, disk_sender, config);
         let node = RaftNode { inner };
         node.keep_outdated_status().await;
@@ -132,12 +134,17 @@ fn initial_file_status(evidence: &RunEvidence, voter_count: usize, needs_check: 
 }
 
 fn raft_config(config: &RaftConfig) -> Result<Config, StartError> {
-    let Timing { heartbeat_ms, election_min_ms, election_max_ms, .. } = config.timing;
+    let lease_ms = u64::try_from(config.timing.leader_patience().as_millis()).unwrap_or(u64::MAX);
     let raft = Config {
         cluster_name: "swarm".to_owned(),
-        heartbeat_interval: heartbeat_ms,
-        election_timeout_min: election_min_ms,
-        election_timeout_max: election_max_ms,
+        // `timers` sends heartbeats and starts elections instead.
+        enable_tick: false,
+        enable_elect: false,
+        // These three remain as the leader's lease, the time for a transfer of leadership, and the delay after which
+        // openraft logs a late heartbeat.
+        election_timeout_max: lease_ms,
+        election_timeout_min: lease_ms / 2,
+        heartbeat_interval: lease_ms / 4,
         install_snapshot_timeout: 60_000,
         max_payload_entries: ENTRIES_PER_MESSAGE,
         // `snapshot_schedule` asks for snapshots and purges instead.
@@ -146,7 +153,7 @@ fn raft_config(config: &RaftConfig) -> Result<Config, StartError> {
         api_channel_size: Some(4096),
         notification_channel_size: Some(4096),
         enable_pre_vote: Some(true),
-        // `ticks` pauses the heartbeats of a leader without a majority. openraft would also pause them after a short stall.
+        // `timers` pauses the heartbeats of a leader without a majority, after a time that fits the round trips.
         quorum_loss_probe_interval: None,
         // A restarted leader must confirm its leadership: it may have applied more than its snapshot and its stored
         // commit index say.
@@ -155,7 +162,7 @@ fn raft_config(config: &RaftConfig) -> Result<Config, StartError> {
         // a group of two, such a member catches up in this way; otherwise `file_check` keeps such a member from
         // responding.
         allow_log_reversion: Some(true),
-        backoff: "20ms 40ms 80ms ...500ms".to_owned(),
+        backoff: Some("20ms 40ms 80ms ...500ms".to_owned()),
         ..Config::default()
     };
     raft.validate()

@@ -7,8 +7,9 @@ use openraft::{Instant, RaftMetrics, ServerState};
 
 use super::openraft_errors::fatal_reason;
 use crate::api::{Member, Role, Status};
-use crate::config::Timing;
+use crate::timing::Timing;
 use crate::types::{LogId, Types, next_index};
+use crate::voters::VoterSets;
 
 /// The last applied index and the last entry of the log.
 pub struct Progress {
@@ -31,8 +32,9 @@ pub fn status(metrics: &RaftMetrics<Types>, progress: Progress, timing: &Timing)
         last_index: progress.last.map_or(0, |id| id.index),
         last_term: progress.last.map_or(0, |id| id.committed_leader_id().term),
         voters,
+        voter_sets: VoterSets(membership.get_joint_config().clone()),
         learners,
-        heard: heard(metrics, Duration::from_millis(timing.election_max_ms)),
+        heard: heard(metrics, timing.election_max()),
         just_heard: just_heard(metrics, timing),
         stopped: metrics.running_state.as_ref().err().map(fatal_reason),
     }
@@ -56,6 +58,12 @@ pub fn role(metrics: &RaftMetrics<Types>) -> Role {
     }
 }
 
+/// Whether this manager leads, and no majority has responded within the election timeout.
+pub fn has_lost_majority(metrics: &RaftMetrics<Types>, timing: &Timing) -> bool {
+    let is_late = metrics.last_quorum_acked.is_some_and(|at| at.elapsed() > timing.election_max());
+    is_late && metrics.membership_config.voter_ids().any(|id| id != metrics.id)
+}
+
 fn heard(metrics: &RaftMetrics<Types>, within: Duration) -> BTreeSet<u64> {
     let (Role::Leader, Some(acknowledged)) = (role(metrics), &metrics.heartbeat) else {
         return BTreeSet::new();
@@ -65,7 +73,8 @@ fn heard(metrics: &RaftMetrics<Types>, within: Duration) -> BTreeSet<u64> {
 }
 
 fn just_heard(metrics: &RaftMetrics<Types>, timing: &Timing) -> BTreeSet<u64> {
-    heard(metrics, Duration::from_millis(timing.election_max_ms.min(timing.heartbeat_ms * 4)))
+    let few_heartbeats = timing.plus_round_trips(Duration::from_millis(timing.heartbeat_ms * 4), 2);
+    heard(metrics, few_heartbeats.min(timing.election_max()))
 }
 
 /// Chooses the voter that takes over from a leader that stops: the reachable voter with the longest log. That voter can
@@ -74,7 +83,7 @@ fn just_heard(metrics: &RaftMetrics<Types>, timing: &Timing) -> BTreeSet<u64> {
 pub fn choose_successor(metrics: &RaftMetrics<Types>, timing: &Timing) -> Option<u64> {
     let matched = metrics.replication.as_ref()?;
     let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
-    let heard = heard(metrics, Duration::from_millis(timing.election_max_ms));
+    let heard = heard(metrics, timing.election_max());
     let candidates = heard.iter().filter(|id| **id != metrics.id && voters.contains(id));
     let just_heard = just_heard(metrics, timing);
     candidates

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use futures::{Stream, StreamExt};
 use openraft::base::BoxStream;
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult, StreamAppendResult};
 use parking_lot::Mutex;
 use swarm_proto::v1::RaftPayload;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -20,18 +20,21 @@ use super::client::rpc_error;
 use super::connection::{CallFailure, PeerConnection};
 use super::envelope::{Envelope, decode, pack};
 use crate::member_reports::MemberReports;
+use crate::timing::Timing;
 use crate::types::{Types, Vote};
 
 /// Limit for requests without a response. Each holds at most about 1 MiB of entries.
 const MAX_UNANSWERED: usize = 16;
 
+/// Shortest limit for a response. A slow disk needs time.
+const MIN_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often to check whether a response is overdue.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// If a response is later than this and the peer's control connection was reset in the meantime, this stream counts as
 /// dead too.
 const TIMEOUT_AFTER_RESET: Duration = Duration::from_millis(500);
 
-type AppendResponse = Result<StreamAppendResult<Types>, RPCError<Types>>;
+type AppendResponse = Result<AppendResult<Types>, RPCError<Types>>;
 
 /// The connections to one peer, and how long a response may take.
 pub struct Route {
@@ -39,15 +42,40 @@ pub struct Route {
     pub bulk: Arc<PeerConnection>,
     /// Only watched: a reset of this connection suggests that `bulk` is dead too.
     pub control: Arc<PeerConnection>,
-    pub answer_timeout: Duration,
+    pub timing: watch::Receiver<Timing>,
     /// Where the peer's responses are noted.
     pub reports: MemberReports,
 }
 
-/// The requests of one stream that have no response yet: when each was sent, oldest first, and the free slots.
+impl Route {
+    fn answer_timeout(&self, request_bytes: usize) -> Duration {
+        let timing = *self.timing.borrow();
+        MIN_ANSWER_TIMEOUT.max(timing.election_max() * 5) + timing.transfer_time(request_bytes)
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Sent {
+    /// When the request was sent, or when the one before it was answered, whichever is later.
+    waiting_since: Instant,
+    bytes: usize,
+}
+
+/// The requests of one stream that have no response yet, oldest first, and the free slots.
 struct Unanswered {
-    sent: Mutex<VecDeque<Instant>>,
+    sent: Mutex<VecDeque<Sent>>,
     slots: Semaphore,
+}
+
+impl Unanswered {
+    fn remove_oldest(&self) {
+        let mut sent = self.sent.lock();
+        sent.pop_front();
+        if let Some(next) = sent.front_mut() {
+            next.waiting_since = Instant::now();
+        }
+        self.slots.add_permits(1);
+    }
 }
 
 /// An open stream. openraft decides how long it is used.
@@ -101,7 +129,7 @@ where
         let mut client = stream.route.bulk.client().await.map_err(Status::unavailable)?;
         client.append(ReceiverStream::new(receiver)).await
     };
-    let answer_timeout = stream.route.answer_timeout;
+    let answer_timeout = stream.route.answer_timeout(0);
     let opened = tokio::time::timeout(answer_timeout, opening)
         .await
         .unwrap_or_else(|_| Err(timed_out(answer_timeout)));
@@ -126,7 +154,7 @@ fn read_responses<'s>(
                 if let Ok(last_stored) = response {
                     stream.route.reports.note(stream.peer, stream.vote, last_stored);
                 }
-                Some((Ok(response), Some((stream, responses))))
+                Some((Ok(response.map_err(Into::into)), Some((stream, responses))))
             }
             Err(status) => Some((Err(rpc_error(&stream.route.bulk, &status)), None)),
         }
@@ -148,7 +176,10 @@ where
                 return;
             }
         };
-        unanswered.sent.lock().push_back(Instant::now());
+        unanswered
+            .sent
+            .lock()
+            .push_back(Sent { waiting_since: Instant::now(), bytes: request.payload.len() });
         if sender.send(request).await.is_err() {
             return;
         }
@@ -166,20 +197,23 @@ impl OpenStream {
             match tokio::time::timeout(CHECK_INTERVAL, responses.message()).await {
                 Ok(response) => {
                     let Some(response) = response? else { return Ok(None) };
-                    self.unanswered.sent.lock().pop_front();
-                    self.unanswered.slots.add_permits(1);
+                    self.unanswered.remove_oldest();
                     return decode(&response.payload).map(Some);
                 }
-                Err(_) if self.is_overdue() => return Err(timed_out(self.route.answer_timeout)),
-                Err(_) => {}
+                Err(_) => self.check_overdue()?,
             }
         }
     }
 
-    fn is_overdue(&self) -> bool {
-        let Some(waited) = self.unanswered.sent.lock().front().map(Instant::elapsed) else { return false };
-        let control_was_reset = self.route.control.resets() != self.resets_at_start;
-        (waited > TIMEOUT_AFTER_RESET && control_was_reset) || waited > self.route.answer_timeout
+    fn check_overdue(&self) -> Result<(), Status> {
+        let Some(oldest) = self.unanswered.sent.lock().front().copied() else { return Ok(()) };
+        let limit = if self.route.control.resets() == self.resets_at_start {
+            self.route.answer_timeout(oldest.bytes)
+        } else {
+            let timing = *self.route.timing.borrow();
+            timing.plus_round_trips(TIMEOUT_AFTER_RESET, 2) + timing.transfer_time(oldest.bytes)
+        };
+        if oldest.waiting_since.elapsed() > limit { Err(timed_out(limit)) } else { Ok(()) }
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::future::Future;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
@@ -10,14 +9,15 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use swarm_proto::v1::RaftPayload;
 use swarm_proto::v1::raft_client::RaftClient;
+use tokio::sync::watch;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
@@ -27,15 +27,16 @@ use super::connections::{ConnectionPurpose, PeerConnections};
 use super::envelope::{Envelope, decode, pack};
 use super::heartbeat_stream::{HeartbeatPause, HeartbeatStream};
 use super::snapshot;
+use super::vote::VoteMessage;
 use crate::api::Member;
 use crate::member_reports::MemberReports;
+use crate::timing::Timing;
 use crate::types::{Snapshot, Types, Vote};
 
 /// Creates a [`Peer`] for each member that openraft wants to talk to.
 pub struct Network {
     pub own_id: u64,
-    /// How long an append may go unanswered.
-    pub answer_timeout: Duration,
+    pub timing: watch::Receiver<Timing>,
     pub connections: PeerConnections,
     /// Where the members' responses are noted.
     pub reports: MemberReports,
@@ -49,7 +50,7 @@ impl Network {
         Peer {
             own_id: self.own_id,
             target,
-            answer_timeout: self.answer_timeout,
+            timing: self.timing.clone(),
             bulk,
             control,
             heartbeats: None,
@@ -80,7 +81,7 @@ impl RaftNetworkFactory<Types> for Network {
 pub struct Peer {
     own_id: u64,
     target: u64,
-    answer_timeout: Duration,
+    timing: watch::Receiver<Timing>,
     /// Carries entries or snapshots. For a heartbeat client it is the control connection.
     bulk: Arc<PeerConnection>,
     /// Carries votes, heartbeats and leadership transfers, so that they do not wait behind large messages.
@@ -96,13 +97,7 @@ impl Peer {
     }
 
     /// Sends one request over the control connection and returns its response.
-    async fn ask<Q, A, F, Fut>(
-        &self,
-        rpc_type: RPCTypes,
-        body: Q,
-        ttl: Duration,
-        call: F,
-    ) -> Result<A, RPCError<Types>>
+    async fn ask<Q, A, F, Fut>(&self, rpc_type: RPCTypes, body: Q, call: F) -> Result<A, RPCError<Types>>
     where
         Q: Serialize,
         A: DeserializeOwned,
@@ -110,13 +105,14 @@ impl Peer {
         Fut: Future<Output = Result<Response<RaftPayload>, Status>>,
     {
         let request = pack(&self.envelope(body)).map_err(|e| network_error(&e))?;
+        let ttl = self.timing.borrow().response_timeout();
         let response = tokio::time::timeout(ttl, async {
             let client = self.control.client().await.map_err(Status::unavailable)?;
             call(client, request).await
         })
         .await;
         let response = response.map_err(|_| {
-            self.control.record_failure(CallFailure::NoAnswer);
+            self.control.record_failure(CallFailure::Broken);
             RPCError::Timeout(Timeout {
                 action: rpc_type,
                 id: self.own_id,
@@ -159,51 +155,36 @@ impl RaftNetworkV2<Types> for Peer {
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let ttl = option.soft_ttl();
-        let once = futures::stream::iter([request]);
-        let response = tokio::time::timeout(ttl, async {
-            self.stream_append(once, option).await?.next().await.transpose()
-        });
-        match response.await {
-            Ok(Ok(Some(result))) => Ok(result.into()),
-            Ok(Ok(None)) => {
-                Err(RPCError::Network(NetworkError::from_string("no response to an append request")))
-            }
-            Ok(Err(error)) => Err(error),
-            Err(_) => {
-                let (id, target) = (self.own_id, self.target);
-                Err(RPCError::Timeout(Timeout { action: RPCTypes::AppendEntries, id, target, timeout: ttl }))
-            }
-        }
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let mut responses = self.stream_append(futures::stream::iter([request]), option).await?;
+        let none = || Err(RPCError::Network(NetworkError::from_string("no response to an append request")));
+        responses.next().await.unwrap_or_else(none)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         mut input: S,
         _option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
-    >
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
         let (from, to) = (self.own_id, self.target);
+        let timing = *self.timing.borrow();
         if let Some(heartbeats) = &mut self.heartbeats {
             // openraft sends one heartbeat in each call.
             return Box::pin(async move {
                 let Some(body) = input.next().await else { return Ok(futures::stream::empty().boxed()) };
                 let heartbeat = Envelope { from, to, body, heartbeat: true };
-                let response = heartbeats.send(&heartbeat).await?;
-                Ok(futures::stream::iter([Ok(response)]).boxed())
+                let response = heartbeats.send(&heartbeat, timing.response_timeout()).await?;
+                Ok(futures::stream::iter([Ok(response.map_err(Into::into))]).boxed())
             });
         }
         let requests = input.map(move |body| Envelope::new(from, to, body));
         let route = Route {
             bulk: self.bulk.clone(),
             control: self.control.clone(),
-            answer_timeout: self.answer_timeout,
+            timing: self.timing.clone(),
             reports: self.reports.clone(),
         };
         Box::pin(append_stream::open_stream(route, requests))
@@ -212,12 +193,12 @@ impl RaftNetworkV2<Types> for Peer {
     async fn vote(
         &mut self,
         request: VoteRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let call = |mut client: RaftClient<Channel>, request| async move { client.vote(request).await };
         let vote = request.vote;
         let response: VoteResponse<Types> =
-            self.ask(RPCTypes::Vote, request, option.soft_ttl(), call).await?;
+            self.ask(RPCTypes::Vote, VoteMessage::from(request), call).await?;
         if response.vote_granted {
             self.reports.note(self.target, vote, None);
         }
@@ -228,10 +209,10 @@ impl RaftNetworkV2<Types> for Peer {
     async fn pre_vote(
         &mut self,
         request: VoteRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let call = |mut client: RaftClient<Channel>, request| async move { client.pre_vote(request).await };
-        self.ask(RPCTypes::Vote, request, option.soft_ttl(), call).await
+        self.ask(RPCTypes::Vote, VoteMessage::from(request), call).await
     }
 
     async fn full_snapshot(
@@ -241,7 +222,7 @@ impl RaftNetworkV2<Types> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let ttl = snapshot::deadline(snapshot.snapshot.len());
+        let ttl = snapshot::deadline(snapshot.snapshot.len(), &self.timing.borrow());
         let send = snapshot::send(&self.bulk, self.envelope(vote), snapshot);
         tokio::select! {
             result = tokio::time::timeout(ttl, send) => match result {
@@ -259,10 +240,10 @@ impl RaftNetworkV2<Types> for Peer {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         let call =
             |mut client: RaftClient<Channel>, request| async move { client.transfer_leader(request).await };
-        self.ask(RPCTypes::TransferLeader, request, option.soft_ttl(), call).await
+        self.ask(RPCTypes::TransferLeader, request, call).await
     }
 }

@@ -1,13 +1,13 @@
 //! One connection to another manager, opened when needed and again after a failure.
 //!
-//! A heartbeat times out after a few tens of milliseconds, but connecting may take longer. So connecting runs in its
-//! own task, and continues when the call that started it is dropped. The next call uses the result.
+//! Connecting runs in its own task, and continues when the call that started it is dropped. The next call uses the result.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use swarm_proto::MAX_MESSAGE_BYTES;
 use swarm_proto::v1::raft_client::RaftClient;
@@ -15,9 +15,11 @@ use tonic::transport::Channel;
 
 use crate::api::{Dial, Member};
 
-/// An attempt to connect ends after this time, and the next call starts a new one. That shortens the wait after a
-/// partition: the kernel repeats a lost SYN after ever longer pauses, and a new attempt sends one at once.
-pub const DIAL_DEADLINE: Duration = Duration::from_millis(1500);
+/// While no attempt to connect has ended, another starts after this time. That shortens the wait after a partition: the kernel
+/// repeats a lost SYN after ever longer pauses, and a new attempt sends one at once.
+const DIAL_INTERVAL: Duration = Duration::from_millis(750);
+/// Earlier attempts continue, because the peer may just be far away. All of them end after this many intervals.
+const DIAL_ATTEMPTS: u32 = 6;
 /// After this many unanswered calls in a row the connection counts as dead.
 const MAX_UNANSWERED: u32 = 4;
 
@@ -115,13 +117,20 @@ impl PeerConnection {
 }
 
 fn start_dialling(member: Member, dial: Arc<dyn Dial>) -> Dialling {
-    let task = tokio::spawn(async move {
-        match tokio::time::timeout(DIAL_DEADLINE, dial.channel(&member)).await {
-            Ok(result) => result,
-            Err(_) => Err(format!("{member} did not respond within {DIAL_DEADLINE:?}")),
-        }
-    });
+    let task = tokio::spawn(dial_repeatedly(member, dial));
     async move { task.await.unwrap_or_else(|_| Err("the connection attempt was interrupted".to_owned())) }
         .boxed()
         .shared()
+}
+
+/// Returns the result of the first attempt that ends.
+async fn dial_repeatedly(member: Member, dial: Arc<dyn Dial>) -> Result<Channel, String> {
+    let mut attempts = FuturesUnordered::new();
+    for _ in 0..DIAL_ATTEMPTS {
+        attempts.push(dial.channel(&member));
+        if let Ok(Some(result)) = tokio::time::timeout(DIAL_INTERVAL, attempts.next()).await {
+            return result;
+        }
+    }
+    Err(format!("{member} did not respond within {:?}", DIAL_INTERVAL * DIAL_ATTEMPTS))
 }

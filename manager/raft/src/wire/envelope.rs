@@ -12,7 +12,7 @@ pub struct Envelope<T> {
     pub from: u64,
     pub to: u64,
     pub body: T,
-    /// A heartbeat. Its response only shows that the receiver is alive, never that an entry is on disk.
+    /// Marks a heartbeat. Without the mark, managers up to feature level 12 wait for their disk before they respond.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub heartbeat: bool,
 }

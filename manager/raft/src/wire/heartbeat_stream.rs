@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use openraft::errors::{RPCError, Unreachable};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use swarm_proto::v1::RaftPayload;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::client::rpc_error;
-use super::connection::{CallFailure, PeerConnection};
+use super::connection::PeerConnection;
 use super::envelope::{Envelope, decode, pack};
 use crate::types::Types;
 
@@ -40,38 +42,27 @@ struct OpenStream {
     resets: u64,
 }
 
-/// Records a failure if the heartbeat is dropped before its response has come.
-struct Unanswered<'a>(Option<&'a PeerConnection>);
-
-impl Drop for Unanswered<'_> {
-    fn drop(&mut self) {
-        if let Some(connection) = self.0 {
-            connection.record_failure(CallFailure::NoAnswer);
-        }
-    }
-}
-
 impl HeartbeatStream {
     pub fn new(connection: Arc<PeerConnection>, pause: HeartbeatPause) -> Self {
         Self { connection, pause, open: None }
     }
 
-    /// Sends a heartbeat and waits for its response. openraft drops this future if it takes too long. Then the stream
-    /// ends, because the next heartbeat must not get a late response to this one.
+    /// Sends a heartbeat and waits for its response. After `limit` the connection counts as dead: a new one recovers from a
+    /// partition sooner than TCP's retransmissions do.
     pub async fn send(
         &mut self,
         heartbeat: &Envelope<AppendEntriesRequest<Types>>,
+        limit: Duration,
     ) -> Result<StreamAppendResult<Types>, RPCError<Types>> {
         if self.pause.0.load(Ordering::Relaxed) {
             return Err(RPCError::Unreachable(Unreachable::from_string("heartbeats are paused")));
         }
         let reused = self.open.take().filter(|open| open.resets == self.connection.resets());
-        let connection = self.connection.clone();
-        let mut unanswered = Unanswered(Some(&connection));
-        let answered = exchange(&connection, reused, heartbeat).await;
-        unanswered.0 = None;
-        let (open, answer) = answered.map_err(|status| rpc_error(&connection, &status))?;
-        connection.record_answer();
+        let answered = timeout(limit, exchange(&self.connection, reused, heartbeat)).await;
+        let late = |_| Err(Status::unavailable(format!("no response to a heartbeat within {limit:?}")));
+        let (open, answer) =
+            answered.unwrap_or_else(late).map_err(|status| rpc_error(&self.connection, &status))?;
+        self.connection.record_answer();
         self.open = Some(open);
         Ok(answer)
     }
@@ -116,7 +107,6 @@ impl OpenStream {
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::AtomicUsize;
-    use std::time::Duration;
 
     use futures::future::BoxFuture;
     use futures::stream::BoxStream;
@@ -124,7 +114,6 @@ mod tests {
     use swarm_proto::v1::SnapshotChunk;
     use swarm_proto::v1::raft_server::{Raft, RaftServer};
     use tokio::net::TcpListener;
-    use tokio::time::timeout;
     use tokio_stream::wrappers::TcpListenerStream;
     use tonic::transport::{Channel, Endpoint, Server};
     use tonic::{Request, Response};
@@ -202,17 +191,17 @@ mod tests {
         let pause = HeartbeatPause::default();
         let mut stream = HeartbeatStream::new(connection, pause.clone());
         pause.set(true);
-        assert!(stream.send(&heartbeat).await.is_err());
+        assert!(stream.send(&heartbeat, Duration::MAX).await.is_err());
         pause.set(false);
         for _ in 0..3 {
-            assert_eq!(stream.send(&heartbeat).await.unwrap(), Ok(None));
+            assert_eq!(stream.send(&heartbeat, Duration::MAX).await.unwrap(), Ok(None));
         }
         assert_eq!(follower.streams.load(Ordering::SeqCst), 1);
 
         follower.silent.store(true, Ordering::SeqCst);
-        assert!(timeout(Duration::from_millis(50), stream.send(&heartbeat)).await.is_err());
+        assert!(stream.send(&heartbeat, Duration::from_millis(50)).await.is_err());
         follower.silent.store(false, Ordering::SeqCst);
-        assert_eq!(stream.send(&heartbeat).await.unwrap(), Ok(None));
+        assert_eq!(stream.send(&heartbeat, Duration::MAX).await.unwrap(), Ok(None));
         assert_eq!(follower.streams.load(Ordering::SeqCst), 2);
     }
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::connection::{CallFailure, DIAL_DEADLINE, PeerConnection};
+use super::connection::{CallFailure, PeerConnection};
 
 /// Shorter than the time after which a hanging attempt to connect fails.
-const DEADLINE: Duration = DIAL_DEADLINE.saturating_sub(Duration::from_millis(500));
+const DEADLINE: Duration = Duration::from_secs(1);
 
 /// Whether calls to the peer fail, rather than succeed or hang.
 pub async fn refuses_calls(connection: &PeerConnection) -> bool {
@@ -63,11 +63,13 @@ mod tests {
         assert!(refuses_calls(&refusing(usize::MAX)).await);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn hanging_peer_is_not_gone_even_if_a_dial_times_out() {
         let connection = refusing(1);
         assert!(!refuses_calls(&connection).await);
-        // The attempt to connect is still under way, and times out during this call.
-        assert!(!refuses_calls(&connection).await);
+        // The attempts to connect are still under way, and time out during these calls.
+        for _ in 0..5 {
+            assert!(!refuses_calls(&connection).await);
+        }
     }
 }

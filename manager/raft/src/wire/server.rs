@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use futures::{Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{
+    AppendEntriesRequest, AppendResult, StreamAppendResult, TransferLeaderRequest, VoteRequest,
+};
 use parking_lot::Mutex;
 use serde::Serialize;
 use swarm_proto::v1::{RaftPayload, SnapshotChunk};
@@ -14,14 +16,17 @@ use tokio::sync::{Semaphore, watch};
 use tonic::{Extensions, Request, Response, Status, Streaming};
 
 use super::envelope::{Envelope, pack, receive};
-use super::heartbeat::HeartbeatHandler;
 use super::snapshot::{SnapshotHeader, collect, next_chunk};
 use super::validate;
+use super::vote::VoteMessage;
 use crate::api::{DiskState, SenderCheck};
 use crate::apply::Raft;
 use crate::disk_reserve::DiskReserve;
 use crate::file_check::FileCheck;
+use crate::leader_lease;
+use crate::log::LogHandle;
 use crate::member_reports::MemberReports;
+use crate::timing::Timing;
 use crate::types::{Entry, Snapshot, Types};
 
 /// How long openraft may take for one small request. It may have to wait for the disk.
@@ -31,7 +36,9 @@ const INSTALL_DEADLINE: Duration = Duration::from_secs(120);
 /// Everything that [`RaftService`] needs from the node.
 pub struct RaftServiceParts {
     pub own_id: u64,
-    pub heartbeats: HeartbeatHandler,
+    pub raft: Raft,
+    pub log: LogHandle,
+    pub timing: watch::Receiver<Timing>,
     pub disk: watch::Receiver<DiskState>,
     pub reserve: DiskReserve,
     pub files: FileCheck,
@@ -47,7 +54,8 @@ const SENDER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 pub struct RaftService {
     own_id: u64,
     raft: Raft,
-    heartbeats: HeartbeatHandler,
+    log: LogHandle,
+    timing: watch::Receiver<Timing>,
     disk: watch::Receiver<DiskState>,
     reserve: DiskReserve,
     files: FileCheck,
@@ -59,9 +67,19 @@ pub struct RaftService {
 
 impl RaftService {
     pub(crate) fn new(parts: RaftServiceParts, check: SenderCheck) -> Self {
-        let RaftServiceParts { own_id, heartbeats, disk, reserve, files, reports } = parts;
-        let raft = heartbeats.raft.clone();
-        Self { own_id, raft, heartbeats, disk, reserve, files, reports, check, installing: Semaphore::new(1) }
+        let RaftServiceParts { own_id, raft, log, timing, disk, reserve, files, reports } = parts;
+        Self {
+            own_id,
+            raft,
+            log,
+            timing,
+            disk,
+            reserve,
+            files,
+            reports,
+            check,
+            installing: Semaphore::new(1),
+        }
     }
 
     fn check_sender(&self, connection: &Extensions, from: u64) -> Result<(), Status> {
@@ -77,6 +95,13 @@ impl RaftService {
         let envelope = receive(&request.get_ref().payload, self.own_id)?;
         self.check_sender(request.extensions(), envelope.from)?;
         Ok(envelope)
+    }
+
+    fn receive_vote(&self, request: &Request<RaftPayload>) -> Result<VoteRequest<Types>, Status> {
+        let message: Envelope<VoteMessage> = self.receive(request)?;
+        let request = message.body.into_request(self.raft.metrics().borrow_watched().vote);
+        validate::vote(message.from, &request)?;
+        Ok(request)
     }
 
     /// Returns the check for each request of one append stream.
@@ -122,37 +147,33 @@ impl swarm_proto::v1::raft_server::Raft for RaftService {
         let refusal = Arc::new(Mutex::new(None));
         let trailing_error = error_if_refused(refusal.clone());
         let mut requests = Box::pin(accepted_requests(messages, self.own_id, check_request, refusal));
-        let (raft, heartbeats, files) = (self.raft.clone(), self.heartbeats.clone(), self.files.clone());
-        // A stream carries either heartbeats or entries. Its first message tells which.
+        let raft = self.raft.clone();
+        let files = self.files.clone();
         let responses = futures::stream::once(async move {
             let Some(first) = requests.next().await else { return futures::stream::empty().boxed() };
             if let Err(outdated) = files.wait().await {
                 return futures::stream::iter([Err(outdated)]).boxed();
             }
-            if first.heartbeat {
-                return answer_heartbeats(heartbeats, first, requests).boxed();
-            }
             let requests = futures::stream::iter([first]).chain(requests).map(|message| message.body);
-            raft.stream_append(requests).map(|answer| pack(&answer.map_err(stopped)?)).boxed()
+            raft.stream_append(requests).map(|answer| pack_append_result(answer.map_err(stopped)?)).boxed()
         });
         Ok(Response::new(responses.flatten().chain(trailing_error).boxed()))
     }
 
     async fn vote(&self, request: Request<RaftPayload>) -> Result<Response<RaftPayload>, Status> {
-        let request: Envelope<VoteRequest<Types>> = self.receive(&request)?;
-        validate::vote(request.from, &request.body)?;
-        self.reports.note(request.from, request.body.vote, None);
+        let request = self.receive_vote(&request)?;
+        self.reports.note(request.vote.leader_id.voted_for, request.vote, None);
         self.files.wait().await?;
-        self.files.check_candidate(request.body.last_log_id)?;
-        answer(ANSWER_DEADLINE, self.raft.vote(request.body)).await
+        self.files.check_candidate(request.last_log_id)?;
+        answer(ANSWER_DEADLINE, self.raft.vote(request)).await
     }
 
     async fn pre_vote(&self, request: Request<RaftPayload>) -> Result<Response<RaftPayload>, Status> {
-        let request: Envelope<VoteRequest<Types>> = self.receive(&request)?;
-        validate::vote(request.from, &request.body)?;
+        let request = self.receive_vote(&request)?;
         self.files.wait().await?;
-        self.files.check_candidate(request.body.last_log_id)?;
-        answer(ANSWER_DEADLINE, self.raft.pre_vote(request.body)).await
+        self.files.check_candidate(request.last_log_id)?;
+        let timing = *self.timing.borrow();
+        answer(ANSWER_DEADLINE, leader_lease::pre_vote(&self.raft, request, timing)).await
     }
 
     async fn install_snapshot(
@@ -181,8 +202,7 @@ impl swarm_proto::v1::raft_server::Raft for RaftService {
         validate::check_sender_owns_vote(request.from, request.body.from_leader())?;
         validate::check_elected(request.body.from_leader())?;
         self.files.wait().await?;
-        let can_lead =
-            self.files.may_lead(self.heartbeats.log.last()) && *self.disk.borrow() != DiskState::Hangs;
+        let can_lead = self.files.may_lead(self.log.last()) && *self.disk.borrow() != DiskState::Hangs;
         if !can_lead {
             return Err(Status::failed_precondition("this manager cannot lead now"));
         }
@@ -227,16 +247,10 @@ impl DiskState {
     }
 }
 
-/// Responds to heartbeats one after the other.
-fn answer_heartbeats(
-    handler: HeartbeatHandler,
-    first: Envelope<AppendEntriesRequest<Types>>,
-    others: impl Stream<Item = Envelope<AppendEntriesRequest<Types>>> + Send + 'static,
-) -> impl Stream<Item = Result<RaftPayload, Status>> + Send + 'static {
-    futures::stream::iter([first]).chain(others).then(move |message| {
-        let answer = handler.clone().answer(message.body);
-        async move { pack(&answer.await?) }
-    })
+/// The released format has no hint about a conflict.
+fn pack_append_result(result: AppendResult<Types>) -> Result<RaftPayload, Status> {
+    let result: StreamAppendResult<Types> = result.map_err(Into::into);
+    pack(&result)
 }
 
 /// A stream that yields the error in `refusal`, if there is one. It reads `refusal` only when it is polled.
@@ -281,6 +295,6 @@ async fn answer<T: Serialize, E: std::fmt::Display>(
     pack(&result.map_err(stopped)?).map(Response::new)
 }
 
-pub fn stopped(reason: impl std::fmt::Display) -> Status {
+fn stopped(reason: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("Raft has stopped on this manager: {reason}"))
 }

@@ -11,11 +11,14 @@ use tonic::{Status, Streaming};
 
 use super::connection::PeerConnection;
 use super::envelope::{Envelope, decode, encode};
+use crate::timing::Timing;
 use crate::types::{Snapshot, SnapshotMeta, Types, Vote};
 
 /// Limit for a snapshot, because it is held in memory while it arrives. The same as for a backup.
 const MAX_BYTES: u64 = 1 << 30;
-const PIECE_BYTES: usize = 1024 * 1024;
+const MIB: usize = 1024 * 1024;
+/// A piece is small enough to cross a distant, lossy link within `PIECE_DEADLINE`.
+const PIECE_BYTES: usize = 32 * 1024;
 /// Longest wait for the next piece.
 const PIECE_DEADLINE: Duration = Duration::from_secs(10);
 /// Limit for sending and installing a snapshot, plus one second per MiB.
@@ -30,8 +33,8 @@ pub struct SnapshotHeader {
 }
 
 /// The time limit for a snapshot of this size.
-pub fn deadline(bytes: usize) -> Duration {
-    DEADLINE + Duration::from_secs((bytes / PIECE_BYTES) as u64)
+pub fn deadline(bytes: usize, timing: &Timing) -> Duration {
+    DEADLINE + Duration::from_secs((bytes / MIB) as u64) + timing.transfer_time(bytes)
 }
 
 pub async fn send(
@@ -66,7 +69,7 @@ pub async fn collect(bytes: u64, chunks: &mut Streaming<SnapshotChunk>) -> Resul
     }
     let mut snapshot = BytesMut::new();
     while let Some(chunk) = next_chunk(chunks).await? {
-        if chunk.piece.len() > PIECE_BYTES || (snapshot.len() + chunk.piece.len()) as u64 > bytes {
+        if chunk.piece.len() > MIB || (snapshot.len() + chunk.piece.len()) as u64 > bytes {
             return Err(Status::invalid_argument("the snapshot is longer than its declared size"));
         }
         snapshot.extend_from_slice(&chunk.piece);

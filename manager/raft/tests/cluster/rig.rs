@@ -14,8 +14,8 @@ use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use swarm_raft::{
-    Dial, FreeSpace, Member, ProposeError, RaftConfig, RaftNode, ReplicatedStateMachine, Role,
-    SnapshotSettings, StartError, StateMachineError, StoreKey, Timing,
+    Dial, FreeSpace, Member, ProposeError, RaftConfig, RaftNode, ReplicatedStateMachine, SnapshotSettings,
+    StartError, StateMachineError, StoreKey, Timing,
 };
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -26,13 +26,23 @@ use tonic::transport::{Channel, Endpoint, Server};
 pub const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
 /// A stall of a busy machine starts no election, so a test may rely on who leads. An election takes about six seconds.
-pub const LONG_TIMING: Timing =
-    Timing { heartbeat_ms: 100, election_min_ms: 2_000, election_max_ms: 3_200, request_ms: 60_000 };
+pub const LONG_TIMING: Timing = Timing {
+    heartbeat_ms: 100,
+    election_min_ms: 2_000,
+    election_max_ms: 3_200,
+    request_ms: 60_000,
+    ..Timing::DEFAULT
+};
 /// For tests that wait until a request times out.
 pub const SHORT_REQUESTS: Timing = Timing { request_ms: 5_000, ..LONG_TIMING };
 /// A stall of two seconds can start an election, so a test must tolerate that or run alone.
-pub const SHORT_TIMING: Timing =
-    Timing { heartbeat_ms: 60, election_min_ms: 300, election_max_ms: 600, request_ms: 3_000 };
+pub const SHORT_TIMING: Timing = Timing {
+    heartbeat_ms: 60,
+    election_min_ms: 300,
+    election_max_ms: 600,
+    request_ms: 3_000,
+    ..Timing::DEFAULT
+};
 
 /// Applied commands with their index, oldest first.
 pub type Entries = Vec<(u64, Vec<u8>)>;
@@ -362,10 +372,7 @@ impl Rig {
     pub async fn leader(&self, among: &[u64]) -> u64 {
         let deadline = Instant::now() + WAIT_LIMIT;
         while Instant::now() < deadline {
-            let leads = |id: &&u64| {
-                let status = self.nodes[*id].raft.status();
-                status.role == Role::Leader && 2 * status.heard.len() > status.voters.len()
-            };
+            let leads = |id: &&u64| self.nodes[*id].raft.status().leads_with_majority();
             if let Some(id) = among.iter().find(leads) {
                 return *id;
             }
