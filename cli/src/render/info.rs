@@ -90,6 +90,21 @@ struct RemoteManager {
 
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
+struct RoundTripView {
+    #[serde(rename = "NodeID")]
+    node_id: String,
+    hostname: String,
+    microseconds: u64,
+}
+
+impl From<v1::ManagerRoundTrip> for RoundTripView {
+    fn from(trip: v1::ManagerRoundTrip) -> Self {
+        Self { node_id: trip.node, hostname: trip.hostname, microseconds: trip.time_us }
+    }
+}
+
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
 struct ClusterView {
     #[serde(rename = "ID")]
     id: String,
@@ -101,6 +116,10 @@ struct ClusterView {
     reachable_managers: u32,
     /// How many more managers may fail without losing the quorum.
     survives: u32,
+    /// From this manager to the others that respond.
+    round_trips: Vec<RoundTripView>,
+    /// The usual time without a leader after the leader's host fails; empty if no other manager can take over.
+    failover: Period,
     /// The leader's node id; empty if there is none.
     leader: String,
     /// Warnings about failures that the managers would not survive, and what to do about them.
@@ -274,6 +293,8 @@ fn cluster_view(response: v1::GetClusterResponse) -> ClusterView {
         managers: quorum.managers,
         reachable_managers: quorum.reachable,
         survives: quorum.survives,
+        round_trips: quorum.round_trips.into_iter().map(Into::into).collect(),
+        failover: Period(Some(quorum.failover_ms).filter(|ms| *ms > 0)),
         leader: quorum.leader,
         warnings: response.warnings,
         findings: FindingObject::all(response.findings),
@@ -412,6 +433,7 @@ impl ClusterView {
             applied => format!("applied {applied}"),
         };
         lines.indented(1, "Raft", format!("term {}, {applied}", self.raft_term));
+        self.latency_lines(lines);
         lines.indented(1, "Nodes", self.nodes).indented(1, "Networks", self.networks);
         lines.indented(1, "Endpoints", self.endpoints).indented(1, "Created", self.created_at.in_full());
         let pools = self.default_addr_pool.join(", ");
@@ -456,6 +478,19 @@ impl ClusterView {
         }
         if let Some(http) = &self.http {
             http.lines(lines);
+        }
+    }
+
+    fn latency_lines(&self, lines: &mut Lines) {
+        let describe =
+            |trip: &RoundTripView| format!("{} {} ms", trip.hostname, trip.microseconds.div_ceil(1_000));
+        let trips: Vec<String> = self.round_trips.iter().map(describe).collect();
+        if !trips.is_empty() {
+            lines.indented(1, "Round trips", trips.join(", "));
+        }
+        if let Some(ms) = self.failover.0 {
+            let seconds = std::time::Duration::from_millis(ms).as_secs_f64();
+            lines.indented(1, "Failover", format!("about {seconds:.1} s if the leader's host fails"));
         }
     }
 

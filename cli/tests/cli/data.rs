@@ -343,6 +343,12 @@ pub fn cluster() -> v1::GetClusterResponse {
             managers: 3,
             reachable: 3,
             survives: 1,
+            round_trips: vec![v1::ManagerRoundTrip {
+                node: "node2".into(),
+                hostname: "h2".into(),
+                time_us: 80_400,
+            }],
+            failover_ms: 2_382,
             leader: OWN.into(),
             term: 4,
             applied: 1234,

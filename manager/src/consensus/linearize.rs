@@ -75,7 +75,11 @@ impl Linearizer {
     /// Like `barrier`, but waits at most `within` for the leader's response, and not for a slow election.
     pub async fn barrier_if_led(&self, within: Duration) -> Result<(), NotFresh> {
         let now = Instant::now();
-        self.barrier_until(now + within.min(READ_DEADLINE), now + READ_DEADLINE).await
+        self.barrier_until(
+            now + self.links.deadline(within.min(READ_DEADLINE), 4),
+            now + self.links.deadline(READ_DEADLINE, 4),
+        )
+        .await
     }
 
     async fn barrier_until(&self, leader_deadline: Instant, deadline: Instant) -> Result<(), NotFresh> {
@@ -97,7 +101,8 @@ impl Linearizer {
 
     /// Returns once this manager has applied everything that it had applied before its last restart.
     pub async fn recovered(&self) -> Result<(), NotFresh> {
-        self.raft.wait_recovered(RECOVERY_DEADLINE).await.map_err(|error| match error {
+        self.raft.wait_recovered(self.links.deadline(RECOVERY_DEADLINE, 8)).await.map_err(|error| match error
+        {
             WaitError::Deadline { .. } | WaitError::Recovery { .. } => NotFresh::Recovering,
             WaitError::Stopped(reason) => NotFresh::Stopped(reason),
         })
@@ -105,7 +110,7 @@ impl Linearizer {
 
     /// Returns once this manager has applied the committed entry at `index`.
     pub async fn applied_here(&self, index: u64) -> Result<(), NotFresh> {
-        self.wait_applied(index, Instant::now() + READ_DEADLINE).await
+        self.wait_applied(index, Instant::now() + self.links.deadline(READ_DEADLINE, 4)).await
     }
 
     async fn wait_applied(&self, index: u64, deadline: Instant) -> Result<(), NotFresh> {

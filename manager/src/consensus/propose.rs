@@ -119,7 +119,7 @@ impl Proposer {
             }
             let checked = self.replica.read(|state| state.check_text(permit.request()));
             checked.map_err(ProposeFailed::Refused)?;
-            let mut deadline = Instant::now() + PROPOSE_DEADLINE;
+            let mut deadline = Instant::now() + self.links.deadline(PROPOSE_DEADLINE, 4);
             let mut is_extended = false;
             let mut unconfirmed = false;
             loop {

@@ -1,4 +1,4 @@
-//! Gives requests more time while managers with a long election timeout replace their leader.
+//! Gives requests more time while managers that are far apart, or have a long election timeout, replace their leader.
 
 use crate::peers::Links;
 use crate::peers::survey::survey_manager;
@@ -9,7 +9,7 @@ use swarm_raft::{Member, RaftNode};
 
 /// How much longer a request should wait that found no leader in the usual time.
 ///
-/// `None` with the default election timeout, and if too few voters respond to elect anybody: without a quorum, requests
+/// `None` with the default timeouts, and if too few voters respond to elect anybody: without a quorum, requests
 /// fail equally soon with any timeout.
 pub async fn extra_wait(raft: &RaftNode, links: &Links) -> Option<Duration> {
     let delay = raft.timing().election_delay();

@@ -25,7 +25,7 @@ pub async fn raise(ctx: &ManagerContext, status: &Status, backoff: &mut Backoff<
     if !can_be_raised {
         return;
     }
-    let heard = super::heard_managers(status);
+    let heard = crate::peers::voter_nodes(status, &status.heard);
     let recorded_levels = |state: &State| {
         state.nodes().filter(|node| node.reads_log()).map(|node| (node.id, node.features)).collect()
     };

@@ -11,6 +11,8 @@ pub struct GracePeriods {
     pub unknown: Duration,
     /// From Unknown to Down.
     pub down: Duration,
+    /// Added for a node whose manager has lost its path to the leader. That manager ends its sessions only after a while.
+    pub stranded: Duration,
 }
 
 impl GracePeriods {
@@ -51,6 +53,8 @@ pub struct Contacts<'a> {
     pub served: &'a BTreeSet<NodeId>,
     /// Nodes that others cannot reach. Without a session they lose their grace period; with one, nothing changes.
     pub unreachable: &'a BTreeSet<NodeId>,
+    /// Nodes that have their session with a manager that runs, but has no path to the leader.
+    pub stranded: &'a BTreeSet<NodeId>,
 }
 
 /// A node that has to change its state.
@@ -65,7 +69,7 @@ impl Liveness {
     pub fn state_changes(
         &mut self,
         nodes: impl Iterator<Item = (NodeId, StateSince)>,
-        Contacts { served, unreachable }: Contacts<'_>,
+        Contacts { served, unreachable, stranded }: Contacts<'_>,
         now: Instant,
         graces: GracePeriods,
     ) -> Vec<StateChange> {
@@ -78,6 +82,11 @@ impl Liveness {
             let Some(next) = next_state(current.state) else { continue };
             let since = self.unserved_since(node, current, now);
             let grace = if next == NodeState::Down { graces.down } else { graces.unknown };
+            let grace = if stranded.contains(&node) && next == NodeState::Unknown {
+                grace + graces.stranded
+            } else {
+                grace
+            };
             if unreachable.contains(&node) || now.saturating_duration_since(since) >= grace {
                 changes.push(StateChange { node, state: next });
             }
@@ -109,11 +118,31 @@ fn next_state(state: NodeState) -> Option<NodeState> {
 mod tests {
     use super::*;
 
-    const GRACE: GracePeriods =
-        GracePeriods { unknown: Duration::from_secs(4), down: Duration::from_secs(6) };
+    const GRACE: GracePeriods = GracePeriods {
+        unknown: Duration::from_secs(4),
+        down: Duration::from_secs(6),
+        stranded: Duration::from_secs(9),
+    };
 
     fn node(number: u8) -> NodeId {
         NodeId::from_random([number; 16])
+    }
+
+    #[test]
+    fn stranded_node_gets_time_to_find_another_manager() {
+        let start = Instant::now();
+        let nobody = BTreeSet::new();
+        let contacts =
+            Contacts { served: &nobody, unreachable: &nobody, stranded: &BTreeSet::from([node(1)]) };
+        let mut liveness = Liveness::default();
+        let unknown_after = [0, 4, 12, 13].map(|seconds| {
+            let nodes =
+                [1, 2].map(|number| (node(number), StateSince { state: NodeState::Ready, since_ms: 0 }));
+            liveness
+                .state_changes(nodes.into_iter(), contacts, start + Duration::from_secs(seconds), GRACE)
+                .len()
+        });
+        assert_eq!(unknown_after, [0, 1, 1, 2]);
     }
 
     #[test]
@@ -130,7 +159,7 @@ mod tests {
             let now = start + Duration::from_secs(seconds);
             liveness.state_changes(
                 [(node(1), current(state, 1))].into_iter(),
-                Contacts { served: &nobody, unreachable: &nobody },
+                Contacts { served: &nobody, unreachable: &nobody, stranded: &BTreeSet::new() },
                 now,
                 GRACE,
             )
@@ -158,7 +187,7 @@ mod tests {
             liveness
                 .state_changes(
                     [(node(1), unknown)].into_iter(),
-                    Contacts { served: &nobody, unreachable: &nobody },
+                    Contacts { served: &nobody, unreachable: &nobody, stranded: &BTreeSet::new() },
                     now,
                     GRACE,
                 )
@@ -176,7 +205,7 @@ mod tests {
             let now = start + Duration::from_secs(seconds);
             liveness.state_changes(
                 [(node(1), current(NodeState::Ready, 1))].into_iter(),
-                Contacts { served, unreachable: &BTreeSet::new() },
+                Contacts { served, unreachable: &BTreeSet::new(), stranded: &BTreeSet::new() },
                 now,
                 GRACE,
             )
@@ -195,7 +224,12 @@ mod tests {
         let first = BTreeSet::from([node(1)]);
         let mut changes = |state, served| {
             let nodes = [(node(1), current(state, 1)), (node(2), current(state, 1))].into_iter();
-            liveness.state_changes(nodes, Contacts { served, unreachable: &first }, now, GRACE)
+            liveness.state_changes(
+                nodes,
+                Contacts { served, unreachable: &first, stranded: &BTreeSet::new() },
+                now,
+                GRACE,
+            )
         };
         assert_eq!(changes(NodeState::Ready, &first), []);
         let change_to = |state| [StateChange { node: node(1), state }];
@@ -215,7 +249,7 @@ mod tests {
             assert_eq!(
                 liveness.state_changes(
                     nodes.into_iter(),
-                    Contacts { served: &nobody, unreachable: &nobody },
+                    Contacts { served: &nobody, unreachable: &nobody, stranded: &BTreeSet::new() },
                     now,
                     GRACE
                 ),

@@ -27,7 +27,7 @@ mod stale_sessions;
 mod volume_moves;
 mod wrong_address;
 
-use crate::peers::{Leader, NoAnswerReport, leader, leader_now, survey};
+use crate::peers::{Leader, NoAnswerReport, leader, leader_now, survey, voter_nodes};
 use crate::rpc::ManagerContext;
 use crate::rpc::image_copies::image_copies;
 use backoff::Backoff;
@@ -69,6 +69,8 @@ const UNKNOWN_AFTER: u32 = 1;
 /// Heartbeats for which a node may be Unknown before it is Down. Two are enough, because a silent node has missed
 /// three heartbeats before its session ends.
 const DOWN_AFTER: u32 = 2;
+/// Heartbeats for which a manager without a path to the leader may keep its sessions, plus the time to find another.
+const STRANDED_FOR: u32 = 10;
 /// Time to forward reports to the leader. This manager updates its own nodes whether or not that succeeds.
 const FORWARD_DEADLINE: Duration = Duration::from_millis(300);
 /// Proposals that one round makes in parallel. A lost manager may leave a thousand nodes without a session.
@@ -150,14 +152,27 @@ impl Rounds {
             let mut client = ctx.peers.links.membership(leader).await.ok()?;
             client.weigh(request).await.ok()
         };
-        let forwarded = tokio::time::timeout(FORWARD_DEADLINE, call).await.ok().flatten().is_some();
+        let forwarded = tokio::time::timeout(ctx.peers.links.deadline(FORWARD_DEADLINE, 2), call)
+            .await
+            .ok()
+            .flatten()
+            .is_some();
         self.leader_has_reports = forwarded && !reports.is_empty();
     }
 
     async fn update_node_states(&mut self, ctx: &ManagerContext, status: &Status) {
-        let view = ManagerView { me: ctx.me().node, leads: self.leads, heard: heard_managers(status) };
+        let view = ManagerView {
+            me: ctx.me().node,
+            leads: self.leads,
+            heard: voter_nodes(status, &status.heard),
+            cut_off: voter_nodes(status, &ctx.peers.cut_off_managers.among(status)),
+        };
         let heartbeat = ctx.node_heartbeat();
-        let grace_periods = GracePeriods { unknown: heartbeat * UNKNOWN_AFTER, down: heartbeat * DOWN_AFTER };
+        let grace_periods = GracePeriods {
+            unknown: ctx.peers.links.deadline(heartbeat * UNKNOWN_AFTER, 4),
+            down: heartbeat * DOWN_AFTER,
+            stranded: ctx.peers.links.deadline(heartbeat * STRANDED_FOR, 20),
+        };
         let since_election =
             self.elected_at.filter(|_| self.leads).map_or(Duration::MAX, |time| time.elapsed());
         let grace_periods = grace_periods.after_election(since_election, ctx.raft.timing().election_delay());
@@ -168,12 +183,14 @@ impl Rounds {
             let nodes = || state.nodes().filter(|node| view.is_responsible_for(state, node));
             let served: BTreeSet<NodeId> =
                 nodes().filter(|node| view.is_served(ctx, state, node)).map(|node| node.id).collect();
+            let stranded: BTreeSet<NodeId> =
+                nodes().filter(|node| view.is_stranded(state, node)).map(|node| node.id).collect();
             let states = nodes().map(|node| {
                 (node.id, StateSince { state: node.status.state, since_ms: node.status.since_ms })
             });
             self.liveness.state_changes(
                 states,
-                Contacts { served: &served, unreachable: &unreachable },
+                Contacts { served: &served, unreachable: &unreachable, stranded: &stranded },
                 Instant::now(),
                 grace_periods,
             )
@@ -204,17 +221,14 @@ async fn record_state_change(
     }
 }
 
-/// The managers that respond to the leader.
-fn heard_managers(status: &Status) -> BTreeSet<NodeId> {
-    let heard = status.voters.iter().filter(|(id, _)| status.heard.contains(id));
-    heard.filter_map(|(_, member)| member.node.parse().ok()).collect()
-}
-
 /// This manager's view of the nodes.
 struct ManagerView {
     me: NodeId,
     leads: bool,
+    /// The managers that respond to the leader.
     heard: BTreeSet<NodeId>,
+    /// The managers that respond only to others.
+    cut_off: BTreeSet<NodeId>,
 }
 
 impl ManagerView {
@@ -226,7 +240,7 @@ impl ManagerView {
     }
 
     /// Whether the node has a session: with this manager, or, according to the record, with another manager that
-    /// responds to the leader.
+    /// responds to the leader. A manager that is cut off from the leader still serves its own node.
     fn is_served(&self, ctx: &ManagerContext, state: &State, node: &Node) -> bool {
         let Some(session) = state.session(&node.id) else {
             return false;
@@ -234,7 +248,12 @@ impl ManagerView {
         if session.manager == self.me {
             return ctx.replica.sessions().holds(node.id);
         }
-        node.status.state == NodeState::Ready && self.heard.contains(&session.manager)
+        let is_cut_off_manager = session.manager == node.id && self.cut_off.contains(&node.id);
+        is_cut_off_manager || (node.status.state == NodeState::Ready && self.heard.contains(&session.manager))
+    }
+
+    fn is_stranded(&self, state: &State, node: &Node) -> bool {
+        state.session(&node.id).is_some_and(|session| self.cut_off.contains(&session.manager))
     }
 }
 

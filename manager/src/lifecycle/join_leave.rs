@@ -4,15 +4,14 @@ use crate::lifecycle::{Manager, ManagerError};
 use crate::peers::{Leader, leader, next_leader, wait_for_leader};
 use crate::rpc::membership::record_as_worker;
 use std::time::Duration;
-use swarm_identity::Dialler;
+use swarm_identity::{DialError, Dialler};
 use swarm_proto::v1;
 use swarm_proto::v1::membership_client::MembershipClient;
-use swarm_raft::{Member, MemberError, Status as RaftStatus};
+use swarm_raft::{Member, MemberError, Status as RaftStatus, Timing};
 use tokio::time::{Instant, timeout, timeout_at};
+use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-/// How long a manager tries to join. Catching up with a large state over a slow link takes time.
-const JOIN_DEADLINE: Duration = Duration::from_secs(60);
 /// Time for one attempt. In it the leader connects to this manager, adds it as a learner, waits until it has caught up,
 /// and makes it a voter.
 const ATTEMPT_DEADLINE: Duration = Duration::from_secs(40);
@@ -22,11 +21,19 @@ const LEAVE_DEADLINE: Duration = Duration::from_secs(15);
 const ASK_DEADLINE: Duration = Duration::from_secs(2);
 
 pub async fn join(manager: &Manager, managers: &[String]) -> Result<(), ManagerError> {
-    let deadline = Instant::now() + JOIN_DEADLINE;
+    let begun = Instant::now();
+    let mut deadline = begun + Timing::DEFAULT.catch_up();
     let mut last_error = Status::unavailable("no manager to join was specified; give at least one HOST:PORT");
     loop {
         for addr in managers {
-            match join_raft_at_address(manager, addr).await {
+            let dialed_at = Instant::now();
+            let channel = Dialler::new(manager.ctx.peers.credentials.clone()).to_manager(addr).await;
+            if channel.is_ok() {
+                // Raft cannot measure before it knows the members. A new connection takes three round trips.
+                deadline =
+                    deadline.max(begun + Timing::DEFAULT.with_round_trip(dialed_at.elapsed() / 3).catch_up());
+            }
+            match join_raft_at_address(manager, addr, channel).await {
                 Ok(()) => return wait_for_state(manager, deadline).await,
                 Err(status) if is_transient(&status) => last_error = status,
                 Err(status) => return Err(ManagerError::Refused(status)),
@@ -47,10 +54,13 @@ fn is_transient(status: &Status) -> bool {
     )
 }
 
-async fn join_raft_at_address(manager: &Manager, addr: &str) -> Result<(), Status> {
+async fn join_raft_at_address(
+    manager: &Manager,
+    addr: &str,
+    channel: Result<Channel, DialError>,
+) -> Result<(), Status> {
     let ctx = &manager.ctx;
-    let channel =
-        Dialler::new(ctx.peers.credentials.clone()).to_manager(addr).await.map_err(|e| e.to_status())?;
+    let channel = channel.map_err(|e| e.to_status())?;
     let addr_here = ctx.peers.addresses.own().addr.to_string();
     let request = v1::JoinRaftRequest { raft_id: ctx.raft.status().id, addr: addr_here };
     let mut client = MembershipClient::new(channel);
@@ -165,7 +175,9 @@ async fn try_leave(manager: &Manager, force: bool) -> Result<LeaveStep, ManagerE
 /// and its own status names none or the last one. The other voters know the leader.
 async fn ask_all_voters(manager: &Manager, status: &RaftStatus) -> Result<LeaveStep, ManagerError> {
     let others = status.voters.iter().filter(|(id, _)| **id != status.id);
-    let calls = others.map(|(_, member)| leave_raft_at_member(manager, member, ASK_DEADLINE));
+    let calls = others.map(|(_, member)| {
+        leave_raft_at_member(manager, member, manager.ctx.peers.links.deadline(ASK_DEADLINE, 8))
+    });
     let results = futures::future::join_all(calls).await;
     let is_removed = results.iter().any(|result| matches!(result, Ok(LeaveStep::Done)));
     Ok(if is_removed { LeaveStep::Done } else { LeaveStep::Again })

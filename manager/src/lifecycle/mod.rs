@@ -22,7 +22,8 @@ use crate::leader::{
 };
 use crate::peers::addresses::{Addresses, greet_others};
 use crate::peers::{
-    self, LastAnswers, Links, OtherEpochs, Peers, Quorum, addresses, check_files, collect_findings, epochs,
+    self, CutOffManagers, LastAnswers, Links, OtherEpochs, Peers, Quorum, addresses, check_files,
+    collect_findings, epochs, find_cut_off_managers,
 };
 use crate::recovery::{self, OtherManagers};
 use crate::replica::member_file::{MemberFileError, load_or_make};
@@ -128,6 +129,7 @@ impl Manager {
             Arc::new(links.clone()),
         )
         .await?;
+        links.follow_timing(raft.watch_timing());
         blobs.set_raft_reserve(raft.disk_reserve_bytes().await);
         let addresses = Addresses::new(config.advertise, config.moves);
         let other_epochs = OtherEpochs::load(config.dir.clone());
@@ -139,6 +141,7 @@ impl Manager {
             addresses,
             other_epochs,
             last_answers: LastAnswers::default(),
+            cut_off_managers: CutOffManagers::default(),
             credentials,
             features: config.features,
             membership_lock: tokio::sync::Mutex::new(()),
@@ -146,6 +149,7 @@ impl Manager {
         let ctx = Arc::new(ManagerContext::new(peers, audit, blobs, &config));
         let stop = CancellationToken::new();
         ctx.tasks.spawn(check_files(ctx.peers.clone(), stop.clone()));
+        ctx.tasks.spawn(find_cut_off_managers(ctx.peers.clone(), stop.clone()));
         ctx.tasks.spawn(run_rounds(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(plan_services(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(switch_encryption(ctx.clone(), stop.clone()));
@@ -227,7 +231,7 @@ impl Manager {
     /// All services, with a limit on the size of received messages.
     fn routes(&self, max_bytes: usize) -> Routes {
         let ctx = &self.ctx;
-        let raft_access = RaftAccess::new(ctx.replica.clone(), ctx.raft.clone(), ctx.leader_silence);
+        let raft_access = RaftAccess::new(ctx.replica.clone(), ctx.raft.clone());
         let raft = ctx.raft.service(raft_access.check_sender());
         let control = ControlService::new(ctx.clone(), ApiListener::Tls);
         let attachments = AttachmentsServer::new(AttachmentsService { ctx: ctx.clone() });

@@ -6,15 +6,16 @@ use futures::{FutureExt, TryFutureExt};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::time::Instant;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 use swarm_identity::Dialler;
 use swarm_model::{ManagerPeer, NodeId};
 use swarm_proto::MAX_MESSAGE_BYTES;
 use swarm_proto::v1::blobs_client::BlobsClient;
 use swarm_proto::v1::membership_client::MembershipClient;
 use swarm_proto::v1::recovery_client::RecoveryClient;
-use swarm_raft::Member;
+use swarm_raft::{Member, Timing};
+use tokio::sync::watch;
 use tonic::transport::Channel;
 
 /// Size limit for the responses of the Recovery service.
@@ -26,6 +27,8 @@ pub struct Links {
     dialler: Dialler,
     open: Arc<Mutex<BTreeMap<NodeId, (SocketAddr, Channel)>>>,
     book: Arc<Mutex<AddressBook>>,
+    /// Set once Raft runs, which itself needs the links.
+    timing: Arc<OnceLock<watch::Receiver<Timing>>>,
 }
 
 /// Names the manager that could not be reached, and the reason.
@@ -38,7 +41,16 @@ pub struct Unreachable {
 
 impl Links {
     pub fn new(dialler: Dialler) -> Self {
-        Self { dialler, open: Arc::default(), book: Arc::default() }
+        Self { dialler, open: Arc::default(), book: Arc::default(), timing: Arc::default() }
+    }
+
+    pub fn follow_timing(&self, timing: watch::Receiver<Timing>) {
+        self.timing.get_or_init(|| timing);
+    }
+
+    /// The deadline for a call that takes at most `local` without latency. A call needs one round trip, and a new channel three.
+    pub fn deadline(&self, local: Duration, round_trips: u32) -> Duration {
+        self.timing.get().map_or(local, |timing| timing.borrow().plus_round_trips(local, round_trips))
     }
 
     /// A client for the Membership service of another manager. Connects if there is no channel to its address

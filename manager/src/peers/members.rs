@@ -1,7 +1,7 @@
 //! Compares Raft's members with the record of nodes: which nodes count as managers, which of them stay managers, and
 //! which could lead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{ManagerPeer, Node, NodeId, NodeState, Role};
 use swarm_raft::{Member, Status};
 use swarm_state::State;
@@ -18,6 +18,11 @@ pub fn all_managers(status: &Status, state: &State) -> Vec<ManagerPeer> {
         }
     }
     managers
+}
+
+/// The nodes of the voters with these Raft IDs.
+pub fn voter_nodes(status: &Status, raft_ids: &BTreeSet<u64>) -> BTreeSet<NodeId> {
+    raft_ids.iter().filter_map(|id| status.voters.get(id)?.node.parse().ok()).collect()
 }
 
 /// Whether the node with this ID is a manager and is not being demoted.

@@ -1,6 +1,7 @@
 //! Stores what this manager knows of the other managers, and connects to them. May import `replica`.
 
 pub mod addresses;
+mod cut_off_managers;
 pub mod epochs;
 mod findings;
 mod last_answers;
@@ -14,19 +15,20 @@ mod quorum;
 mod reachability;
 pub mod survey;
 
+pub use cut_off_managers::{CutOffManagers, find_cut_off_managers, probe_managers};
 pub use epochs::OtherEpochs;
 pub use findings::{FindingReports, collect_findings};
 pub use last_answers::LastAnswers;
 pub use leadership::{Leader, leader, leader_now, wait_for_leader, while_it_leads};
 pub use links::Links;
-pub use members::{all_managers, managers_below_level, next_leader, stays_manager};
+pub use members::{all_managers, managers_below_level, next_leader, stays_manager, voter_nodes};
 pub use no_answer_reports::{NoAnswerReport, NoAnswerReports};
 pub use no_leader::{NoLeaderReason, explain_missing_leader};
 pub use own_files::{check_files, wait_until_replaceable};
-pub use quorum::{Quorum, leads_with_majority, others_have_quorum};
+pub use quorum::{Quorum, describe_quorum, others_have_quorum, round_trips};
 pub use reachability::{
-    ManagerReachability, describe_problem, quorum, quorum_and_leader, quorum_and_losses, reachabilities,
-    reachability_without_survey,
+    ManagerReachability, describe_problem, leader_report, quorum, quorum_and_leader, quorum_and_losses,
+    reachabilities, reachability_without_survey,
 };
 
 use crate::replica::StateReplica;
@@ -45,6 +47,7 @@ pub struct Peers {
     /// Epochs of this cluster that other managers are in.
     pub other_epochs: OtherEpochs,
     pub last_answers: LastAnswers,
+    pub cut_off_managers: CutOffManagers,
     pub credentials: Credentials,
     /// The feature level that this manager announces. The manager stops if the cluster uses a higher one.
     pub features: u32,

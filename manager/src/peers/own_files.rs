@@ -58,7 +58,7 @@ async fn ask_others(peers: &Peers) {
                     continue;
                 };
                 // A later response can only shorten the wait.
-                let end = Instant::now() + grace;
+                let end = Instant::now() + peers.links.deadline(grace, 5);
                 deadline = Some(deadline.map_or(end, |deadline| deadline.min(end)));
             }
             Some(()) = OptionFuture::from(deadline.map(sleep_until)) => return,

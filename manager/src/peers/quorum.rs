@@ -1,25 +1,23 @@
 //! Counts managers: how many vote, how many respond, and how many more may be lost.
 
+use std::time::Duration;
+use swarm_health::NodeRef;
 use swarm_model::{NodeId, majority};
 use swarm_proto::v1;
-use swarm_raft::{Role, Status};
+use swarm_raft::{RaftNode, Status};
+use swarm_state::State;
 
 /// The managers as one of them sees them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quorum {
     pub voters: u32,
     pub reachable: u32,
+    /// How many more of the reachable managers may be lost without losing the quorum.
+    pub survives: u32,
     pub leader: Option<NodeId>,
     pub term: u64,
     /// The last applied index. 0 if the manager was just restarted and does not know yet how far it was.
     pub applied: u64,
-}
-
-impl Quorum {
-    /// How many more of the reachable managers may be lost without losing the quorum.
-    pub fn survives(&self) -> u32 {
-        self.reachable.saturating_sub(majority(self.voters))
-    }
 }
 
 /// Whether the remaining voters have a quorum after one voter has been removed. `others_reachable`: the remaining
@@ -35,10 +33,33 @@ pub fn others_have_quorum(status: &Status, leaving: u64) -> bool {
     may_lose_one(count(status.voters.len()), count(heard))
 }
 
-/// Whether this manager is the leader and hears from a majority.
-pub fn leads_with_majority(status: &Status) -> bool {
-    let heard = status.voters.keys().filter(|id| status.heard.contains(id)).count();
-    status.role == Role::Leader && heard > status.voters.len() / 2
+/// The round trips to the other managers that respond, by hostname.
+pub fn round_trips(raft: &RaftNode, state: &State) -> Vec<(NodeRef, Duration)> {
+    let voters = raft.status().voters;
+    let node_of = |id: u64| state.node(&voters.get(&id)?.node.parse().ok()?);
+    let current = raft.round_trips().into_iter().filter(|(_, trip)| trip.is_current);
+    let mut trips: Vec<(NodeRef, Duration)> = current
+        .filter_map(|(id, trip)| {
+            node_of(id).map(|node| (NodeRef { id: node.id, hostname: node.hostname.clone() }, trip.time))
+        })
+        .collect();
+    trips.sort_by(|(one, _), (other, _)| one.hostname.cmp(&other.hostname));
+    trips
+}
+
+/// The quorum for operators, with the round trips and the failover time that follows from them.
+pub fn describe_quorum(quorum: &Quorum, raft: &RaftNode, state: &State) -> v1::Quorum {
+    let to_proto = |(node, time): (NodeRef, Duration)| v1::ManagerRoundTrip {
+        node: node.id.to_string(),
+        hostname: node.hostname,
+        time_us: u64::try_from(time.as_micros()).unwrap_or(u64::MAX).max(1),
+    };
+    let failover_ms = u64::try_from(raft.timing().failover().as_millis()).unwrap_or(u64::MAX);
+    v1::Quorum {
+        round_trips: round_trips(raft, state).into_iter().map(to_proto).collect(),
+        failover_ms: if quorum.survives > 0 { failover_ms } else { 0 },
+        ..quorum.into()
+    }
 }
 
 impl From<&Quorum> for v1::Quorum {
@@ -46,10 +67,11 @@ impl From<&Quorum> for v1::Quorum {
         Self {
             managers: quorum.voters,
             reachable: quorum.reachable,
-            survives: quorum.survives(),
+            survives: quorum.survives,
             leader: quorum.leader.map(|node| node.to_string()).unwrap_or_default(),
             term: quorum.term,
             applied: quorum.applied,
+            ..Self::default()
         }
     }
 }
@@ -57,16 +79,6 @@ impl From<&Quorum> for v1::Quorum {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn survives(voters: u32, reachable: u32) -> u32 {
-        Quorum { voters, reachable, leader: None, term: 1, applied: 1 }.survives()
-    }
-
-    #[test]
-    fn quorum_survives_the_loss_of_a_minority() {
-        assert_eq!([survives(1, 1), survives(2, 2), survives(3, 3), survives(5, 5)], [0, 0, 1, 2]);
-        assert_eq!([survives(3, 2), survives(3, 1), survives(5, 4)], [0, 0, 1]);
-    }
 
     #[test]
     fn voter_that_the_quorum_needs_may_not_be_lost() {

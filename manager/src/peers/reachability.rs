@@ -4,10 +4,11 @@ use super::last_answers::Answers;
 use crate::peers::{Leader, Peers, Quorum, leader, survey};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
-use swarm_model::{NodeId, majority};
+use swarm_model::NodeId;
 use swarm_proto::v1::{self, Reachability};
 use swarm_raft::{Member, Status};
-use swarm_state::losses::Presence;
+use swarm_state::State;
+use swarm_state::losses::{Losses, Presence};
 
 /// Time for the leader to respond. After that, `node ls` shows what is known without its response.
 const HEARD_DEADLINE: Duration = Duration::from_secs(1);
@@ -23,12 +24,16 @@ const DISK_HANGS: &str = "disk does not answer";
 const OUTDATED: &str = "set back to an earlier state";
 /// Shown for a manager that runs, but does not respond at its advertised address.
 const WRONG_ADDRESS: &str = "no answer at its address";
+/// Shown for a manager that responds to others, but not to the leader.
+const CUT_OFF: &str = "no path to the leader";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ManagerReachability {
     leader: Option<u64>,
     /// The Raft IDs of the managers that respond, to the leader or to this manager.
     heard: BTreeSet<u64>,
+    /// Managers that respond to others, but not to the leader.
+    cut_off: BTreeSet<u64>,
     /// Managers that report that they store no changes, and why.
     storage_problems: BTreeMap<u64, Presence>,
     /// Managers that run, but do not respond at their advertised address.
@@ -47,8 +52,18 @@ impl ManagerReachability {
             Some(problem) if answers => *problem,
             _ if self.wrong_address.contains(&raft_id) => Presence::WrongAddress { leads },
             _ if answers => Presence::Answers,
+            _ if self.cut_off.contains(&raft_id) => Presence::CutOff,
             _ => Presence::NoAnswer,
         }
+    }
+
+    /// Raft's configuration decides how many more managers may fail, because the records may differ from it.
+    pub fn losses(&self, status: &Status, state: &State) -> Losses {
+        Losses { spare: self.spare_voters(status), ..state.losses(|raft_id| self.presence(raft_id)) }
+    }
+
+    fn spare_voters(&self, status: &Status) -> Option<usize> {
+        status.voter_sets.spare(|id| self.presence(id).takes_part())
     }
 
     pub fn of(&self, raft_id: u64) -> Reachability {
@@ -61,6 +76,7 @@ impl ManagerReachability {
             | Presence::DiskHangs
             | Presence::Outdated
             | Presence::NoAnswer
+            | Presence::CutOff
             | Presence::WrongAddress { .. } => Reachability::Unreachable,
         }
     }
@@ -78,6 +94,7 @@ pub fn describe_problem(presence: Presence) -> &'static str {
         Presence::DiskHangs => DISK_HANGS,
         Presence::Outdated => OUTDATED,
         Presence::WrongAddress { .. } => WRONG_ADDRESS,
+        Presence::CutOff => CUT_OFF,
         Presence::Answers | Presence::NoAnswer => "",
     }
 }
@@ -158,21 +175,30 @@ fn wrong_addresses(peers: &Peers, status: &Status, is_own_wrong: bool) -> BTreeS
 
 async fn leader_reachability(peers: &Peers, status: &Status, deadline: Duration) -> ManagerReachability {
     let answer = match leader(status) {
-        Leader::Here => Some((status.heard.clone(), status.applied)),
+        Leader::Here => Some(leader_report(peers, status)),
         Leader::There(member) => ask_leader(peers, &member, deadline).await,
         Leader::Nowhere => None,
     };
     to_reachability(status, answer)
 }
 
-/// Combines a Raft status with the leader's response: the Raft IDs that it hears from, and its last applied index.
-/// A leader that does not respond is not shown as the leader.
-fn to_reachability(status: &Status, answer: Option<(BTreeSet<u64>, u64)>) -> ManagerReachability {
+/// The leader's own view of the managers.
+pub fn leader_report(peers: &Peers, status: &Status) -> v1::HeardResponse {
+    v1::HeardResponse {
+        raft_ids: status.heard.iter().copied().collect(),
+        applied: status.applied,
+        cut_off: peers.cut_off_managers.among(status).into_iter().collect(),
+    }
+}
+
+/// Combines a Raft status with the leader's response. A leader that does not respond is not shown as the leader.
+fn to_reachability(status: &Status, answer: Option<v1::HeardResponse>) -> ManagerReachability {
     match answer {
-        Some((mut heard, leader_applied)) => {
+        Some(v1::HeardResponse { raft_ids, applied: leader_applied, cut_off }) => {
             let leader = status.leader.as_ref().map(|(id, _)| *id);
-            heard.extend(leader);
-            ManagerReachability { leader, heard, leader_applied, ..ManagerReachability::default() }
+            let heard = raft_ids.into_iter().chain(leader).collect();
+            let cut_off = cut_off.into_iter().collect();
+            ManagerReachability { leader, heard, cut_off, leader_applied, ..ManagerReachability::default() }
         }
         None => {
             let heard = BTreeSet::from([status.id]);
@@ -181,15 +207,12 @@ fn to_reachability(status: &Status, answer: Option<(BTreeSet<u64>, u64)>) -> Man
     }
 }
 
-/// Returns the Raft IDs that the leader hears from, and its last applied index.
-async fn ask_leader(peers: &Peers, member: &Member, deadline: Duration) -> Option<(BTreeSet<u64>, u64)> {
+async fn ask_leader(peers: &Peers, member: &Member, deadline: Duration) -> Option<v1::HeardResponse> {
     let call = async {
         let mut client = peers.links.membership(member).await.ok()?;
-        client.heard(v1::HeardRequest {}).await.ok()
+        client.heard(v1::HeardRequest::default()).await.ok()
     };
-    let answer = tokio::time::timeout(deadline, call).await.ok().flatten()?;
-    let v1::HeardResponse { raft_ids, applied } = answer.into_inner();
-    Some((raft_ids.into_iter().collect(), applied))
+    Some(tokio::time::timeout(peers.links.deadline(deadline, 4), call).await.ok()??.into_inner())
 }
 
 /// The managers as the leader sees them.
@@ -213,7 +236,7 @@ pub async fn quorum_and_losses(peers: &Peers) -> (Quorum, Vec<String>) {
     // The same status is used for everything, so that a leader is shown with its own term.
     let status = peers.raft.status();
     let reachable = survey_reachability(peers, &status).await;
-    let losses = peers.replica.read(|state| state.losses(|raft_id| reachable.presence(raft_id)));
+    let losses = peers.replica.read(|state| reachable.losses(&status, state));
     let quorum = count_quorum(&status, &reachable);
     // Before the restart this manager may have shown a higher index. Until it has applied its log again, it does
     // not know that index.
@@ -226,15 +249,15 @@ pub async fn quorum_and_losses(peers: &Peers) -> (Quorum, Vec<String>) {
 fn count_quorum(status: &Status, reachable: &ManagerReachability) -> Quorum {
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     let voters = count(status.voters.len());
-    let heard = count(status.voters.keys().filter(|id| reachable.heard.contains(id)).count());
     // A manager with a full disk still votes, so a leader may have a majority with its help. But it may reject
     // entries, so it does not count as reachable.
     let working = count(status.voters.keys().filter(|id| reachable.presence(**id).takes_part()).count());
-    let leader = if heard >= majority(voters) { reachable.leader } else { None };
+    let leader = reachable.leader.filter(|_| status.voter_sets.is_quorum(|id| reachable.heard.contains(&id)));
     let member = leader.and_then(|id| status.voters.get(&id));
     Quorum {
         voters,
         reachable: working,
+        survives: count(reachable.spare_voters(status).unwrap_or(0)),
         leader: member.and_then(|member| member.node.parse().ok()),
         term: status.term,
         applied: status.applied,
@@ -261,11 +284,32 @@ mod tests {
             last_index: 9,
             last_term: 2,
             voters: (1..=voters).map(member).collect(),
+            voter_sets: (1..=u64::from(voters)).collect(),
             learners: Default::default(),
             heard: heard.iter().copied().collect(),
             just_heard: BTreeSet::new(),
             stopped: None,
         }
+    }
+
+    fn report(status: &Status) -> v1::HeardResponse {
+        v1::HeardResponse {
+            raft_ids: status.heard.iter().copied().collect(),
+            applied: 9,
+            cut_off: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn half_done_promotion_tolerates_no_failure() {
+        let survives =
+            |status: &Status| count_quorum(status, &to_reachability(status, Some(report(status)))).survives;
+        let done = leading(3, &[1, 2, 3]);
+        let joint = Status {
+            voter_sets: swarm_raft::VoterSets(vec![[1, 2].into(), [1, 2, 3].into()]),
+            ..done.clone()
+        };
+        assert_eq!([survives(&done), survives(&joint)], [1, 0]);
     }
 
     #[test]
@@ -280,7 +324,7 @@ mod tests {
             (5, &[1, 2, 9], false),
         ] {
             let status = leading(voters, heard);
-            let quorum = count_quorum(&status, &to_reachability(&status, Some((status.heard.clone(), 9))));
+            let quorum = count_quorum(&status, &to_reachability(&status, Some(report(&status))));
             assert_eq!(quorum.leader.is_some(), named, "{voters} voters, heard {heard:?}");
         }
     }
@@ -291,13 +335,13 @@ mod tests {
         let status = leading(3, &[1, 2, 3]);
         let full = |ids: &[u64]| ManagerReachability {
             storage_problems: ids.iter().map(|id| (*id, Presence::DiskFull)).collect(),
-            ..to_reachability(&status, Some((status.heard.clone(), 9)))
+            ..to_reachability(&status, Some(report(&status)))
         };
         let one = full(&[3]);
         assert_eq!((one.of(3), one.problem_text(3)), (Reachability::Unreachable, "disk full"));
         assert_eq!((one.of(2), one.problem_text(2)), (Reachability::Reachable, ""));
         let quorum = count_quorum(&status, &one);
-        assert_eq!((quorum.reachable, quorum.survives(), quorum.leader.is_some()), (2, 0, true));
+        assert_eq!((quorum.reachable, quorum.survives, quorum.leader.is_some()), (2, 0, true));
         // If most disks are full, the leader remains leader but can commit nothing.
         let most = full(&[1, 3]);
         assert_eq!((most.of(1), most.problem_text(1)), (Reachability::Leader, "disk full"));
@@ -313,7 +357,7 @@ mod tests {
         let status = leading(3, &[1, 2]);
         let with = |problem| ManagerReachability {
             storage_problems: [(3, problem)].into(),
-            ..to_reachability(&status, Some((status.heard.clone(), 9)))
+            ..to_reachability(&status, Some(report(&status)))
         };
         // The leader does not hear these managers, and their problem is known anyway.
         for (problem, shown) in [
@@ -323,7 +367,7 @@ mod tests {
             let known = with(problem);
             assert_eq!((known.of(3), known.problem_text(3)), (Reachability::Unreachable, shown));
             let quorum = count_quorum(&status, &known);
-            assert_eq!((quorum.reachable, quorum.survives(), quorum.leader.is_some()), (2, 0, true));
+            assert_eq!((quorum.reachable, quorum.survives, quorum.leader.is_some()), (2, 0, true));
         }
     }
 

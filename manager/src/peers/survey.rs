@@ -1,7 +1,7 @@
 //! Managers ask each other for their epoch and the end of their log. This works without a quorum.
 
 use super::epochs::lineage;
-use crate::peers::{Links, Peers, describe_problem, leads_with_majority};
+use crate::peers::{Links, Peers, describe_problem};
 use crate::replica::StateReplica;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub fn own_survey(peers: &Peers) -> v1::SurveyResponse {
         epoch: lineage.epoch.as_u64(),
         past: swarm_proto::past(&lineage),
         going_alone: peers.other_epochs.is_continuing_alone(),
-        leads: leads_with_majority(&status),
+        leads: status.leads_with_majority(),
         stayed: peers.other_epochs.declined_epochs().into_iter().map(Epoch::as_u64).collect(),
         last_log_term: status.last_term,
         last_log_index: status.last_index,
@@ -123,14 +123,14 @@ pub async fn survey_manager_within(
     let call = async {
         if let Some(channel) = links.open_channel(peer) {
             let mut client = RecoveryClient::new(channel);
-            if let Ok(Ok(answer)) = timeout(deadline / 3, client.survey(request)).await {
+            if let Ok(Ok(answer)) = timeout(links.deadline(deadline / 3, 3), client.survey(request)).await {
                 return Some(answer);
             }
             links.forget(peer.node);
         }
         links.recovery(peer).await.ok()?.survey(request).await.ok()
     };
-    Some(timeout(deadline, call).await.ok().flatten()?.into_inner())
+    Some(timeout(links.deadline(deadline, 7), call).await.ok().flatten()?.into_inner())
 }
 
 /// Checks that the managers keep a quorum without `leaving`. The error names those that do not respond. All managers

@@ -128,7 +128,9 @@ impl AccessControl {
         match (self.authorise_now(caller, method), caller) {
             (Ok(_), _) => Ok(()),
             (Err(Denied::NotMember { .. }), Caller::Node(identity)) => {
-                match timeout(FRESH_RECORDS_DEADLINE, self.linearizer.barrier()).await {
+                match timeout(self.peers.links.deadline(FRESH_RECORDS_DEADLINE, 4), self.linearizer.barrier())
+                    .await
+                {
                     Ok(Ok(())) => self.authorise_now(caller, method).map(drop),
                     Ok(Err(_)) | Err(_) => authorize_by_certificate(identity, method),
                 }

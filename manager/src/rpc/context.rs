@@ -46,8 +46,6 @@ pub struct ManagerContext {
     pub streams: NodeStreams,
     pub blobs: Arc<BlobStore>,
     pub transfers: Transfers,
-    /// After this time without a heartbeat from the leader, another manager may have been elected.
-    pub leader_silence: Duration,
     default_acme_directory: String,
     pub address_hold: AddressHold,
     /// Held while a backup is taken: one at a time.
@@ -85,7 +83,6 @@ impl ManagerContext {
             audit,
             blobs,
             transfers: Transfers::default(),
-            leader_silence: Duration::from_millis(config.timing.election_min_ms),
             default_acme_directory: config.default_acme_directory.clone(),
             replica,
             raft,

@@ -17,7 +17,7 @@ const LEAVE_RESPONSE_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Asks all voting managers at once. While the cluster has no images, it asks none, and lists each as lacking nothing.
 pub async fn image_copies(ctx: &ManagerContext) -> ImageCopies {
-    image_copies_within(ctx, RESPONSE_DEADLINE).await
+    image_copies_within(ctx, ctx.peers.links.deadline(RESPONSE_DEADLINE, 5)).await
 }
 
 /// Returns true if current records show that a majority of the other managers has every image.

@@ -151,7 +151,7 @@ async fn ask_directly(
     host: String,
     question: v1::Question,
 ) -> Result<answer::Kind, AskFailed> {
-    let within = deadline(&question) + TRANSFER_TIME;
+    let within = deadline(&question) + ctx.peers.links.deadline(TRANSFER_TIME, 2);
     let call = async {
         match route {
             DirectRoute::Session(session) => session.ask(question).await,
@@ -173,7 +173,7 @@ async fn ask_through(
     host: String,
     question: v1::Question,
 ) -> Result<answer::Kind, AskFailed> {
-    let within = deadline(&question) + TRANSFER_TIME * 2;
+    let within = deadline(&question) + ctx.peers.links.deadline(TRANSFER_TIME * 2, 6);
     let request = v1::PassQuestionRequest { node: node.to_string(), question: Some(question) };
     let call = async {
         // This call belongs to the Recovery service, because it works without a quorum.

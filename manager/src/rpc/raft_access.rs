@@ -5,7 +5,6 @@
 //! disturb only managers that have no leader.
 
 use crate::access::{CallOrigin, Caller, Denied, Method, authorize};
-use crate::peers::leads_with_majority;
 use crate::replica::StateReplica;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -22,8 +21,6 @@ pub struct RaftAccess {
     replica: Arc<StateReplica>,
     raft: RaftNode,
     leader_contact: Arc<Mutex<LeaderContact>>,
-    /// After this time without a message, the leader may be lost.
-    leader_timeout: Duration,
 }
 
 /// The leader that last sent a message to this manager, and when.
@@ -47,8 +44,8 @@ impl Interceptor for RaftAccess {
 }
 
 impl RaftAccess {
-    pub fn new(replica: Arc<StateReplica>, raft: RaftNode, leader_timeout: Duration) -> Self {
-        Self { replica, raft, leader_contact: Arc::default(), leader_timeout }
+    pub fn new(replica: Arc<StateReplica>, raft: RaftNode) -> Self {
+        Self { replica, raft, leader_contact: Arc::default() }
     }
 
     pub fn protect(
@@ -77,12 +74,13 @@ impl RaftAccess {
             return false;
         }
         let is_up_to_date =
-            leads_with_majority(&self.raft.status()) || self.hears_other_leader_than(identity.node);
+            self.raft.status().leads_with_majority() || self.hears_other_leader_than(identity.node);
         !is_up_to_date
     }
 
     fn hears_other_leader_than(&self, node: NodeId) -> bool {
-        self.leader_contact.lock().is_other_leader_alive(node, Instant::now(), self.leader_timeout)
+        let leader_timeout = Duration::from_millis(self.raft.timing().election_min_ms);
+        self.leader_contact.lock().is_other_leader_alive(node, Instant::now(), leader_timeout)
     }
 
     /// Returns the check that Raft repeats while a stream lasts: the sender must be a manager, and its certificate must

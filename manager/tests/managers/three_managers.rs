@@ -50,7 +50,7 @@ async fn any_manager_accepts_writes_and_serves_current_reads() {
     })
     .await;
     let quorum = hosts[1].manager.quorum().await;
-    assert_eq!((quorum.voters, quorum.reachable, quorum.survives()), (3, 3, 1));
+    assert_eq!((quorum.voters, quorum.reachable, quorum.survives), (3, 3, 1));
 }
 
 /// How many connections the managers have accepted.

@@ -6972,7 +6972,7 @@ pub struct GetClusterResponse {
     #[prost(string, repeated, tag = "16")]
     pub unchecked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Quorum {
     /// voters
     #[prost(uint32, tag = "1")]
@@ -6990,6 +6990,21 @@ pub struct Quorum {
     /// 0: unknown, because the manager has just started
     #[prost(uint64, tag = "6")]
     pub applied: u64,
+    /// from the responding manager to the others that respond
+    #[prost(message, repeated, tag = "7")]
+    pub round_trips: ::prost::alloc::vec::Vec<ManagerRoundTrip>,
+    /// usual time without a leader after its host fails; 0: no other manager can take over
+    #[prost(uint64, tag = "8")]
+    pub failover_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ManagerRoundTrip {
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub hostname: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub time_us: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RootRotation {
@@ -18259,8 +18274,12 @@ pub struct Doubt {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WeighResponse {}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HeardRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HeardRequest {
+    /// from the leader: Raft IDs that it does not hear. The response has only `cut_off`.
+    #[prost(uint64, repeated, tag = "1")]
+    pub probe: ::prost::alloc::vec::Vec<u64>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeardResponse {
     #[prost(uint64, repeated, tag = "1")]
@@ -18268,6 +18287,9 @@ pub struct HeardResponse {
     /// last entry the leader has applied; 0 from older releases
     #[prost(uint64, tag = "2")]
     pub applied: u64,
+    /// voters that respond to another manager, but not to the leader
+    #[prost(uint64, repeated, tag = "3")]
+    pub cut_off: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProposeRequest {

@@ -1,4 +1,4 @@
-//! `node promote` and `node demote`: change the role of nodes.
+//! `node promote` and `node demote`: change the role of nodes, and wait until Raft has followed.
 
 use super::{is_self, resolve};
 use crate::args::node::NodesArgs;
@@ -13,83 +13,176 @@ use swarm_proto::v1;
 
 /// Time for a node to be Ready again after its daemon was restarted.
 const READY_TIMEOUT: Duration = Duration::from_secs(4);
+/// Time for a new manager to copy the state, or for an old one to hand over its images.
+const ROLE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A node whose record has the new role.
+struct Change {
+    node: v1::Node,
+    /// The node's name in messages.
+    shown: String,
+    /// The role had been changed completely before this command.
+    was_done: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    Done,
+    Pending,
+    /// The node cannot become a manager before it reconnects.
+    NotReady,
+}
 
 pub async fn run(target: &Target, args: NodesArgs, role: Role) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
     let mut errors = ErrorReport::with_not_found_help(list_help::NODES);
-    let nodes = match role {
-        Role::Manager => args.nodes,
-        Role::Worker => this_node_last(&client, args.nodes).await?,
-    };
-    for reference in &nodes {
-        if errors.should_stop() {
-            break;
+    let own = match role {
+        Role::Worker if client.manager().is_none() => {
+            Some(call(client.local()?.info(v1::InfoRequest {})).await?)
         }
-        if let Some(sentence) = errors.ok(change(&client, reference, role).await) {
-            print(&sentence)?;
+        _ => None,
+    };
+    // Once this node is demoted, it cannot demote others.
+    let (last, first): (Vec<String>, Vec<String>) =
+        args.nodes.into_iter().partition(|word| own.as_ref().is_some_and(|own| names_node(word, own)));
+    for references in [first, last] {
+        let mut changes = Vec::new();
+        for reference in &references {
+            if errors.should_stop() {
+                break;
+            }
+            changes.extend(errors.ok(request_role(&client, reference, role).await));
+        }
+        let poller = Poller::every(POLL_INTERVAL);
+        for change in changes {
+            let is_own = own.as_ref().is_some_and(|own| own.node == change.node.id);
+            let progress = follow(&client, &change.node, is_own, &poller).await;
+            report(&change, role, progress)?;
         }
     }
     errors.finish()
 }
 
-/// Moves this node to the end of the list. Once it is demoted, it cannot demote others.
-async fn this_node_last(client: &Client, mut nodes: Vec<String>) -> Result<Vec<String>, CliError> {
-    if nodes.len() > 1 && client.manager().is_none() {
-        let own = call(client.local()?.info(v1::InfoRequest {})).await?;
-        let is_own = |word: &str| {
-            is_self(word) || word.eq_ignore_ascii_case(&own.hostname) || own.node.starts_with(word)
-        };
-        // `false` sorts first, and the sort is stable.
-        nodes.sort_by_key(|word| is_own(word));
-    }
-    Ok(nodes)
+fn names_node(word: &str, own: &v1::InfoResponse) -> bool {
+    is_self(word) || word.eq_ignore_ascii_case(&own.hostname) || own.node.starts_with(word)
 }
 
-async fn change(client: &Client, reference: &str, role: Role) -> Result<String, CliError> {
+async fn request_role(client: &Client, reference: &str, role: Role) -> Result<Change, CliError> {
     let reference = resolve(client, reference).await?;
-    let before = call(client.control().get_node(v1::GetNodeRequest { reference: reference.clone() })).await?;
-    let role = v1::Role::from(role);
-    if let Some(node) = before.node.filter(|node| node.role() == role) {
-        let already = match role {
-            v1::Role::Manager => "is already a manager",
-            _ => "is already a worker",
+    let mut node = get_node(client, &reference).await?;
+    let has_role = node.role() == role.into();
+    if !has_role {
+        let request = v1::UpdateNodeRequest {
+            reference: reference.clone(),
+            role: v1::Role::from(role).into(),
+            request_id: request_id()?,
+            ..v1::UpdateNodeRequest::default()
         };
-        return Ok(format!("Node {} {already}.\n", changed(&node.hostname, &node.id, &reference)));
+        let response = call(client.control().update_node(request)).await?;
+        print_warnings(&response.warnings);
+        node = response.node.unwrap_or_default();
     }
-    let request = v1::UpdateNodeRequest {
-        reference: reference.clone(),
-        role: role.into(),
-        request_id: request_id()?,
-        ..v1::UpdateNodeRequest::default()
+    let shown = changed(&node.hostname, &node.id, &reference).to_string();
+    Ok(Change { was_done: has_role && has_changed(&node), node, shown })
+}
+
+async fn get_node(client: &Client, reference: &str) -> Result<v1::Node, CliError> {
+    let request = v1::GetNodeRequest { reference: reference.to_owned() };
+    Ok(call(client.control().get_node(request)).await?.node.unwrap_or_default())
+}
+
+fn has_changed(node: &v1::Node) -> bool {
+    match node.role() {
+        v1::Role::Manager => node.manager.as_ref().is_some_and(|it| it.member() == v1::MemberState::Voter),
+        _ => node.manager.is_none(),
+    }
+}
+
+/// Waits for the role in `wanted`. `is_own`: the node is the one whose daemon `client` uses, and is being demoted.
+async fn follow(client: &Client, wanted: &v1::Node, is_own: bool, poller: &Poller) -> Progress {
+    let mut node = wanted.clone();
+    loop {
+        if let Some(progress) = final_progress(&node, poller.waited()) {
+            return progress;
+        }
+        poller.pause().await;
+        match get_node(client, &wanted.id).await {
+            // Somebody else has changed the role back.
+            Ok(now) if now.role != wanted.role => return Progress::Pending,
+            Ok(now) => node = now,
+            Err(_) if is_own && is_worker(client).await => return Progress::Done,
+            // An election, or the demotion of the manager in use.
+            Err(_) => drop(client.fail_over().await),
+        }
+    }
+}
+
+/// `None` while waiting may help.
+fn final_progress(node: &v1::Node, waited: Duration) -> Option<Progress> {
+    let is_away = match node.status.as_ref().map(v1::NodeStatus::state) {
+        Some(v1::NodeState::Ready) => false,
+        Some(v1::NodeState::Unknown | v1::NodeState::Pending) => waited >= READY_TIMEOUT,
+        _ => true,
     };
-    let response = call(client.control().update_node(request)).await?;
-    print_warnings(&response.warnings);
-    let node = response.node.unwrap_or_default();
-    let shown = changed(&node.hostname, &node.id, &reference);
-    if role == v1::Role::Manager && !becomes_ready(client, node).await {
-        say(&format!("warning: node \"{shown}\" is not ready; it becomes a manager when it reconnects"));
+    if has_changed(node) {
+        Some(Progress::Done)
+    } else if is_away && node.role() == v1::Role::Manager {
+        Some(Progress::NotReady)
+    } else {
+        (waited >= ROLE_TIMEOUT).then_some(Progress::Pending)
     }
-    Ok(match role {
-        v1::Role::Manager => format!("Node {shown} promoted to a manager in the swarm.\n"),
-        _ => format!("Manager {shown} demoted in the swarm.\n"),
+}
+
+async fn is_worker(client: &Client) -> bool {
+    let Ok(mut local) = client.local() else { return false };
+    call(local.info(v1::InfoRequest {})).await.is_ok_and(|own| own.role() == v1::Role::Worker)
+}
+
+fn report(Change { shown, was_done, .. }: &Change, role: Role, progress: Progress) -> Result<(), CliError> {
+    match progress {
+        Progress::Done => {}
+        Progress::NotReady => {
+            say(&format!("warning: node \"{shown}\" is not ready; it becomes a manager when it reconnects"));
+        }
+        Progress::Pending => say(&format!(
+            "warning: the role of node \"{shown}\" has not changed yet; the cluster keeps trying, and `swarmctl node ls` shows the result"
+        )),
+    }
+    print(&match (role, progress) {
+        (Role::Manager, Progress::Done) if *was_done => format!("Node {shown} is already a manager.\n"),
+        (Role::Worker, Progress::Done) if *was_done => format!("Node {shown} is already a worker.\n"),
+        (Role::Manager, Progress::Done) => format!("Node {shown} promoted to a manager in the swarm.\n"),
+        (Role::Worker, Progress::Done) => format!("Manager {shown} demoted in the swarm.\n"),
+        (Role::Manager, _) => format!("The promotion of node {shown} is still pending.\n"),
+        (Role::Worker, _) => format!("The demotion of manager {shown} is still pending.\n"),
     })
 }
 
-/// Whether the node is ready, or becomes ready within `READY_TIMEOUT`.
-async fn becomes_ready(client: &Client, mut node: v1::Node) -> bool {
-    let poller = Poller::every(POLL_INTERVAL);
-    loop {
-        match node.status.as_ref().map(v1::NodeStatus::state) {
-            Some(v1::NodeState::Ready) => return true,
-            Some(v1::NodeState::Unknown | v1::NodeState::Pending) if poller.waited() < READY_TIMEOUT => {}
-            _ => return false,
-        }
-        poller.pause().await;
-        let request = v1::GetNodeRequest { reference: node.id.clone() };
-        match call(client.control().get_node(request)).await {
-            Ok(v1::GetNodeResponse { node: Some(now), .. }) => node = now,
-            Ok(_) | Err(_) => return false,
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(role: v1::Role, state: v1::NodeState, votes: bool) -> v1::Node {
+        let voter = v1::ManagerInfo { member: v1::MemberState::Voter.into(), ..Default::default() };
+        let status = Some(v1::NodeStatus { state: state.into(), ..Default::default() });
+        v1::Node { role: role.into(), status, manager: votes.then_some(voter), ..Default::default() }
+    }
+
+    #[test]
+    fn role_has_changed_only_once_raft_has_followed() {
+        use v1::NodeState::{Down, Ready, Unknown};
+        use v1::Role::{Manager, Worker};
+        for (node, at_once, at_last) in [
+            (node(Manager, Ready, true), Some(Progress::Done), Progress::Done),
+            (node(Manager, Ready, false), None, Progress::Pending),
+            (node(Manager, Unknown, false), None, Progress::NotReady),
+            (node(Manager, Down, false), Some(Progress::NotReady), Progress::NotReady),
+            (node(Worker, Down, true), None, Progress::Pending),
+            (node(Worker, Down, false), Some(Progress::Done), Progress::Done),
+        ] {
+            assert_eq!(final_progress(&node, Duration::ZERO), at_once, "{node:?}");
+            assert_eq!(final_progress(&node, ROLE_TIMEOUT), Some(at_last), "{node:?}");
         }
     }
 }

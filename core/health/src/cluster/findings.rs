@@ -114,7 +114,7 @@ impl ClusterFacts {
         !self.shared_names.iter().any(|shared| shared.hostname == node.hostname)
     }
 
-    fn tolerated_losses(&self) -> String {
+    pub(super) fn tolerated_losses(&self) -> String {
         match self.managers.spare_voters() {
             None if self.managers.depends_on_reserve() => "The quorum depends on full disks.".to_string(),
             None => "The cluster has lost quorum.".to_string(),
@@ -128,9 +128,9 @@ impl ClusterFacts {
     /// missing for long enough.
     pub(super) fn no_quorum(&self, away: &[&NodeFacts]) -> Option<Finding> {
         let ManagerFacts { voters, full, hanging, outdated, .. } = &self.managers;
-        let unable = away.len() + full.len() + hanging.len() + outdated.len();
-        let has_majority = voters.saturating_sub(unable) > voters / 2;
-        if has_majority {
+        let away_ids = away.iter().map(|node| &node.node.id);
+        let unable = away_ids.chain(full).chain(hanging).chain(outdated).collect();
+        if self.managers.spare_without(&unable).is_some() {
             return None;
         }
         let named = |managers: &BTreeSet<NodeId>| {
@@ -158,6 +158,8 @@ impl ClusterFacts {
             FREE_SPACE.to_string()
         } else if away.is_empty() && !hanging.is_empty() {
             KERNEL_LOG.to_string()
+        } else if !away.is_empty() && away.iter().all(|node| node.is_alive) {
+            self.managers.latency_fix().unwrap_or_else(start_managers)
         } else {
             start_managers()
         };
@@ -250,8 +252,8 @@ impl ClusterFacts {
 }
 
 /// The finding that there is no leader, if all managers answer or it is not known which are missing.
-pub(super) fn no_leader() -> Finding {
-    quorum_lost("no leader is elected", FIND_MANAGERS)
+pub(super) fn no_leader(managers: &ManagerFacts) -> Finding {
+    quorum_lost("no leader is elected", managers.latency_fix().as_deref().unwrap_or(FIND_MANAGERS))
 }
 
 fn quorum_lost(why: &str, fix: &str) -> Finding {

@@ -8,6 +8,7 @@ mod addresses;
 mod backups;
 mod findings;
 mod jobs;
+mod managers;
 mod releases;
 mod services;
 
@@ -20,6 +21,8 @@ use alloc::vec::Vec;
 pub use backups::{BackupFacts, unprotected_note};
 use findings::{legacy_finding, no_leader, shared_name, without_session};
 pub use jobs::{JOB_FAILED, JobProblem};
+pub use managers::ManagerRoundTrip;
+use managers::half_done_change;
 pub use releases::ReleaseFacts;
 pub use services::{
     SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble, service_down,
@@ -117,6 +120,8 @@ pub struct NodeFacts {
 #[derive(Debug, Clone, Default)]
 pub struct ManagerFacts {
     pub voters: usize,
+    /// While a change of managers is half done: the old and the new voters, which both need a majority.
+    pub joint_voters: Vec<BTreeSet<NodeId>>,
     /// Voters that do not answer.
     pub away: BTreeSet<NodeId>,
     /// Voters that answer, but whose disks are full. They report that themselves.
@@ -128,6 +133,8 @@ pub struct ManagerFacts {
     /// There has been no leader for longer than an election takes.
     pub is_leaderless: bool,
     pub leader: Option<NodeId>,
+    /// From this manager to the farthest one that responds.
+    pub longest_round_trip: Option<ManagerRoundTrip>,
 }
 
 /// Which nodes responded during an examination (a run of `swarmctl doctor`). Empty if no node was queried.
@@ -143,8 +150,16 @@ impl ManagerFacts {
     fn spare_voters(&self) -> Option<usize> {
         let unable: BTreeSet<&NodeId> =
             [&self.away, &self.full, &self.hanging, &self.outdated].into_iter().flatten().collect();
-        let able = self.voters.saturating_sub(unable.len());
-        able.checked_sub(swarm_model::majority(self.voters))
+        self.spare_without(&unable)
+    }
+
+    fn spare_without(&self, unable: &BTreeSet<&NodeId>) -> Option<usize> {
+        let spare = |voters: usize, lost: usize| {
+            voters.saturating_sub(lost).checked_sub(swarm_model::majority(voters))
+        };
+        let lost_in = |set: &BTreeSet<NodeId>| unable.iter().filter(|node| set.contains(node)).count();
+        let joint = self.joint_voters.iter().map(|set| spare(set.len(), lost_in(set)));
+        joint.min().unwrap_or_else(|| spare(self.voters, unable.len()))
     }
 
     /// Whether the majority needs full followers. They accept a healthy leader's changes while their reserve lasts.
@@ -152,7 +167,7 @@ impl ManagerFacts {
         let unable: BTreeSet<&NodeId> =
             [&self.away, &self.hanging, &self.outdated].into_iter().flatten().collect();
         let is_healthy = |leader: NodeId| !unable.contains(&leader) && !self.full.contains(&leader);
-        let has_majority = self.voters.saturating_sub(unable.len()) >= swarm_model::majority(self.voters);
+        let has_majority = self.spare_without(&unable).is_some();
         !self.has_quorum() && has_majority && !self.is_leaderless && self.leader.is_some_and(is_healthy)
     }
 
@@ -167,6 +182,7 @@ impl ManagerFacts {
 pub struct ClusterCheck {
     missing_since_ms: BTreeMap<NodeId, u64>,
     leaderless_since_ms: Option<u64>,
+    joint_since_ms: Option<u64>,
     last: Vec<Finding>,
 }
 
@@ -196,8 +212,12 @@ impl ClusterCheck {
         let mut report = ClusterReport::default();
         report.add_missing(facts, &lost, answers);
         if is_leaderless && !report.findings.iter().any(|finding| finding.code == QUORUM_LOST) {
-            report.findings.push(no_leader());
+            report.findings.push(no_leader(&facts.managers));
         }
+        if self.joint_since_ms.is_some_and(has_lasted) && facts.managers.has_quorum() {
+            report.findings.push(half_done_change(&facts.tolerated_losses()));
+        }
+        report.findings.extend(facts.managers.high_latency());
         report.findings.extend(facts.nodes.iter().filter_map(|node| facts.pending(node)));
         report.findings.extend(facts.nodes.iter().filter_map(legacy_finding));
         report.findings.extend(facts.rotation(&report.dead));
@@ -229,11 +249,9 @@ impl ClusterCheck {
         for node in &missing {
             self.missing_since_ms.entry(*node).or_insert(facts.now_ms);
         }
-        if !facts.managers.is_leaderless {
-            self.leaderless_since_ms = None;
-        } else if self.leaderless_since_ms.is_none() {
-            self.leaderless_since_ms = Some(facts.now_ms);
-        }
+        let since = |earlier: Option<u64>, holds: bool| holds.then_some(earlier.unwrap_or(facts.now_ms));
+        self.leaderless_since_ms = since(self.leaderless_since_ms, facts.managers.is_leaderless);
+        self.joint_since_ms = since(self.joint_since_ms, !facts.managers.joint_voters.is_empty());
     }
 }
 

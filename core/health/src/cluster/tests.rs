@@ -96,6 +96,39 @@ fn dead_manager_is_one_finding_that_names_the_risk() {
 }
 
 #[test]
+fn latency_beyond_the_limit_is_named_as_the_cause() {
+    let apart = |ms| {
+        let [from, to] = [1, 3].map(|number| node(number, NodeState::Ready).node);
+        let longest_round_trip = Some(ManagerRoundTrip { from, to, ms });
+        ClusterFacts { managers: ManagerFacts { longest_round_trip, ..cluster().managers }, ..cluster() }
+    };
+    assert_eq!(lasting(apart(405)), ClusterReport::default());
+    let mut facts = apart(900);
+    assert_eq!(codes(&lasting(facts.clone())), ["manager-latency"]);
+    facts.managers.is_leaderless = true;
+    for away in [vec![], vec![id(2), id(3)]] {
+        facts.managers.away.extend(away);
+        facts.nodes.iter_mut().for_each(|node| node.is_alive = true);
+        let report = lasting(facts.clone());
+        assert_eq!(codes(&report), [QUORUM_LOST, "manager-latency"]);
+        let fix = &report.findings[0].fix;
+        assert!(fix.contains("h1 and h3 takes 900 ms") && !fix.contains("Start"), "{fix}");
+    }
+}
+
+#[test]
+fn half_done_promotion_needs_both_old_managers() {
+    let mut facts = cluster();
+    facts.managers.joint_voters = vec![[1, 2].map(id).into(), [1, 2, 3].map(id).into()];
+    assert!(ClusterCheck::default().check(&facts, &Answers::default()).findings.is_empty());
+    let report = lasting(facts.clone());
+    assert_eq!(codes(&report), ["manager-change-interrupted"]);
+    assert!(report.findings[0].breaks.contains("If one more manager fails"), "{report:?}");
+    facts.managers.away.insert(id(2));
+    assert_eq!(codes(&lasting(facts)), [QUORUM_LOST]);
+}
+
+#[test]
 fn node_that_gossips_without_a_session_is_not_dead() {
     let mut facts = cluster();
     (facts.nodes[4].state, facts.nodes[4].is_alive) = (NodeState::Unknown, true);

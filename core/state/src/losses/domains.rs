@@ -20,6 +20,8 @@ pub enum Presence {
     /// It responds but neither votes nor stores changes, because its files were restored from a snapshot.
     Outdated,
     NoAnswer,
+    /// It responds to other managers, but not to the leader.
+    CutOff,
     /// It contacts the other managers but does not respond at its address. If it is the leader, it still takes part in decisions.
     WrongAddress {
         leads: bool,

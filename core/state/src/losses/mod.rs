@@ -28,10 +28,12 @@ pub const RECOMMENDED_MAX_MANAGERS: usize = 7;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Losses {
     pub voters: usize,
-    /// Voters that can take part in a decision.
-    pub taking_part: usize,
+    /// How many more voters can be lost, whichever they are. `None`: the quorum is lost.
+    pub spare: Option<usize>,
     /// Voters that do not respond.
     pub unreachable: Vec<String>,
+    /// Voters that respond to other managers, but not to the leader.
+    pub cut_off: Vec<String>,
     /// Voters that run but cannot be reached at their address. The leader still takes part in decisions; the others are also in
     /// `unreachable`.
     pub wrong_address: Vec<String>,
@@ -57,11 +59,11 @@ pub struct Losses {
 impl Losses {
     /// How many more managers can be lost, whichever they are, before the quorum is lost.
     pub fn survives(&self) -> usize {
-        self.taking_part.saturating_sub(majority(self.voters))
+        self.spare.unwrap_or(0)
     }
 
     pub fn has_quorum(&self) -> bool {
-        self.taking_part >= majority(self.voters)
+        self.spare.is_some()
     }
 }
 
@@ -91,7 +93,8 @@ pub fn find_losses(participants: &[Participant<'_>]) -> Losses {
     let needs_replacement = !crowded_zones.is_empty() && !is_fixed_by_promotion;
     Losses {
         voters: voters.len(),
-        taking_part,
+        spare: taking_part.checked_sub(majority(voters.len())),
+        cut_off: hosts_with(&voters, |presence| presence == Presence::CutOff),
         unreachable: hosts_with(&voters, |presence| {
             matches!(presence, Presence::NoAnswer | Presence::WrongAddress { leads: false })
         }),

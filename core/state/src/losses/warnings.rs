@@ -13,6 +13,7 @@ impl Losses {
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         warnings.extend(self.unreachable_managers());
+        warnings.extend(self.cut_off_managers());
         warnings.extend(self.wrong_addresses());
         warnings.extend(self.full_disks());
         warnings.extend(self.hanging_disks());
@@ -46,6 +47,20 @@ impl Losses {
         Some(format!(
             "{subject} {verb} not respond ({}): {}{advice}",
             self.unreachable.join(", "),
+            self.tolerated_losses()
+        ))
+    }
+
+    fn cut_off_managers(&self) -> Option<String> {
+        let verb = match self.cut_off.len() {
+            0 => return None,
+            1 => "runs, but has",
+            _ => "run, but have",
+        };
+        Some(format!(
+            "{} {verb} no path to the leader ({}): {}; check the route and TCP port 2377 between them",
+            self.count_of_voters(&self.cut_off),
+            self.cut_off.join(", "),
             self.tolerated_losses()
         ))
     }

@@ -75,7 +75,7 @@ pub async fn confirm_epoch(peers: &Peers, node: NodeId, addr: SocketAddr) {
         let channel = peers.links.dial(addr, node).await.ok()?;
         Some(RecoveryClient::new(channel).survey(survey_request(peers)).await.ok()?.into_inner())
     };
-    if let Ok(Some(survey)) = timeout(ANSWER_DEADLINE, call).await {
+    if let Ok(Some(survey)) = timeout(peers.links.deadline(ANSWER_DEADLINE, 5), call).await {
         note_confirmed_epoch(peers, &lineage_of(&survey), node, addr);
     }
 }

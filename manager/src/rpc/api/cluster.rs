@@ -3,7 +3,7 @@
 use crate::access::Authorized;
 use crate::consensus::ProposeFailed;
 use crate::encryption::switch_facts;
-use crate::peers::{epochs, quorum_and_losses};
+use crate::peers::{describe_quorum, epochs, quorum_and_losses};
 use crate::rpc::api::freshness::is_being_demoted;
 use crate::rpc::api::health::site_to_wire;
 use crate::rpc::api::root::{exposure, rotation};
@@ -34,7 +34,7 @@ pub async fn get(ctx: &ManagerContext, scope: &StackScope) -> Result<v1::GetClus
         let sites = ctx.health.probes.sites(state);
         let overview = v1::GetClusterResponse {
             cluster: Some(state.cluster().ok_or_else(no_cluster)?.into()),
-            quorum: Some((&quorum).into()),
+            quorum: Some(describe_quorum(&quorum, &ctx.raft, state)),
             nodes: count(state.nodes().len()),
             networks: count(state.open_networks().filter(|network| scope.includes_network(network)).count()),
             endpoints: count(state.endpoints().len()),
@@ -55,7 +55,7 @@ pub async fn get(ctx: &ManagerContext, scope: &StackScope) -> Result<v1::GetClus
             Some(grants) => v1::GetClusterResponse {
                 deployer_stack: grants.stack.clone(),
                 cluster: overview.cluster,
-                quorum: overview.quorum,
+                quorum: Some((&quorum).into()),
                 nodes: overview.nodes,
                 networks: overview.networks,
                 manager_addresses: overview.manager_addresses,

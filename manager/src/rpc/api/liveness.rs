@@ -99,7 +99,8 @@ impl<'a> LivenessView<'a> {
 
     fn manager_answers(&self, state: &State, manager: NodeId) -> bool {
         let raft_id = state.node(&manager).and_then(|node| Some(node.manager.as_ref()?.raft_id));
-        raft_id.is_some_and(|id| self.reachable.presence(id) != Presence::NoAnswer)
+        raft_id
+            .is_some_and(|id| !matches!(self.reachable.presence(id), Presence::NoAnswer | Presence::CutOff))
     }
 }
 

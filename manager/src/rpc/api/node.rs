@@ -34,7 +34,7 @@ pub async fn list(ctx: &ManagerContext, scope: &StackScope) -> v1::ListNodesResp
                 ..with_liveness(ctx, state, node, &liveness, &reachable)
             })
             .collect(),
-        warnings: [state.losses(|raft_id| reachable.presence(raft_id)).warnings(), epoch_warnings].concat(),
+        warnings: [reachable.losses(&ctx.raft.status(), state).warnings(), epoch_warnings].concat(),
     })
 }
 

@@ -1,6 +1,6 @@
 //! Reads the facts about nodes, managers, services, releases and backups that a manager has without asking.
 
-use crate::peers::survey;
+use crate::peers::{round_trips, survey, voter_nodes};
 use crate::rpc::ManagerContext;
 use crate::rpc::backup_status::backup_facts;
 use crate::rpc::unhealthy_releases::unhealthy_releases;
@@ -8,8 +8,8 @@ use crate::rpc::unhealthy_services::unhealthy_services;
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_health::host::MANAGER_DISK_FULL;
 use swarm_health::{
-    AddressShortage, Answers, ClusterFacts, ClusterFinding, Finding, ManagerFacts, NodeFacts, NodeRef,
-    QUESTIONS_LEVEL, SharedName, two_managers,
+    AddressShortage, Answers, ClusterFacts, ClusterFinding, Finding, ManagerFacts, ManagerRoundTrip,
+    NodeFacts, NodeRef, QUESTIONS_LEVEL, SharedName, two_managers,
 };
 use swarm_model::{DnsName, Node, NodeId, NodeState};
 use swarm_os::now_ms;
@@ -147,7 +147,29 @@ fn manager_facts(
         }
     }
     let leader = status.leader.as_ref().and_then(|(_, member)| member.node.parse().ok());
-    ManagerFacts { voters: status.voters.len(), away, full, hanging, outdated, is_leaderless, leader }
+    ManagerFacts {
+        voters: status.voters.len(),
+        joint_voters: joint_voters(&status),
+        away,
+        full,
+        hanging,
+        outdated,
+        is_leaderless,
+        leader,
+        longest_round_trip: ctx.replica.read(|state| longest_round_trip(ctx, state)),
+    }
+}
+
+fn joint_voters(status: &swarm_raft::Status) -> Vec<BTreeSet<NodeId>> {
+    let sets = status.voter_sets.0.iter().filter(|_| status.voter_sets.is_joint());
+    sets.map(|set| voter_nodes(status, set)).collect()
+}
+
+fn longest_round_trip(ctx: &ManagerContext, state: &State) -> Option<ManagerRoundTrip> {
+    let (to, time) = round_trips(&ctx.raft, state).into_iter().max_by_key(|(_, time)| *time)?;
+    let me = state.node(&ctx.me().node)?;
+    let from = NodeRef { id: me.id, hostname: me.hostname.clone() };
+    Some(ManagerRoundTrip { from, to, ms: u64::try_from(time.as_millis()).unwrap_or(u64::MAX) })
 }
 
 /// A manager with a full disk stores no changes.

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use tonic::Status;
 
 /// A manager that does not respond within this time could not vote either.
-const DIAL_DEADLINE: Duration = Duration::from_secs(3);
+const DIAL_DEADLINE: Duration = Duration::from_secs(4);
 /// How long to wait for another membership change to finish.
 const OTHER_CHANGES_DEADLINE: Duration = Duration::from_secs(30);
 
@@ -53,6 +53,12 @@ pub async fn join(ctx: &ManagerContext, joiner: &Joiner) -> Result<(), Status> {
     if ctx.raft.status().voters.get(&joiner.raft_id) != Some(&joiner.member()) {
         dial(ctx, joiner).await?;
         make_voter(ctx, joiner).await?;
+    } else {
+        // An earlier attempt may have been interrupted before the change was complete.
+        ctx.raft
+            .promote(joiner.raft_id)
+            .await
+            .map_err(|e| failed("could not promote the manager to voter", &e))?;
     }
     let manager = ManagerInfo { raft_id: joiner.raft_id, addr: joiner.addr, member: MemberState::Voter };
     ctx.propose_own(Command::SetManager { node: joiner.node, manager: Some(manager) }).await?;

@@ -6,7 +6,7 @@ mod leave;
 pub use leave::record_as_worker;
 
 use crate::access::{ApiListener, Authorized, CallOrigin, Caller, FORWARDED, Method};
-use crate::peers::{Leader, NoAnswerReport, addresses, leader, leader_now};
+use crate::peers::{Leader, NoAnswerReport, addresses, leader, leader_now, leader_report, probe_managers};
 use crate::rpc::failure::member;
 use crate::rpc::{Admitted, ManagerContext, calling_node, failure, request_id};
 use std::sync::Arc;
@@ -78,13 +78,15 @@ impl Membership for MembershipService {
     }
 
     async fn heard(&self, request: Request<v1::HeardRequest>) -> Result<Response<v1::HeardResponse>, Status> {
-        self.ctx.access.admit(ApiListener::Tls, Method::Heard, request).await?;
+        let permit = self.ctx.access.admit(ApiListener::Tls, Method::Heard, request).await?.permit;
+        let probe = &permit.request().probe;
+        if !probe.is_empty() {
+            let cut_off = probe_managers(&self.ctx.peers, probe).await;
+            return Ok(Response::new(v1::HeardResponse { cut_off, ..Default::default() }));
+        }
         let status = self.ctx.raft.status();
         match leader(&status) {
-            Leader::Here => {
-                let raft_ids = status.heard.into_iter().collect();
-                Ok(Response::new(v1::HeardResponse { raft_ids, applied: status.applied }))
-            }
+            Leader::Here => Ok(Response::new(leader_report(&self.ctx.peers, &status))),
             Leader::There(_) | Leader::Nowhere => Err(Status::aborted("this manager is not the leader")),
         }
     }

@@ -71,7 +71,8 @@ pub async fn admit(
     let target = match ctx.replica.read(find) {
         Ok(target) => target,
         Err(_) => {
-            let _ = timeout(FRESH_RECORDS_DEADLINE, ctx.linearizer.barrier()).await;
+            let _ =
+                timeout(ctx.peers.links.deadline(FRESH_RECORDS_DEADLINE, 4), ctx.linearizer.barrier()).await;
             ctx.replica.read(find)?
         }
     };
