@@ -12,6 +12,7 @@ use swarm_model::typed::yes_or_no;
 
 /// Parses a whole command line. Its first word is the program's name.
 pub fn parse(mut line: Vec<OsString>) -> Result<ArgMatches, Error> {
+    super::dashes::check(&line)?;
     loop {
         let error = match Cli::command_for_environment().try_get_matches_from(&line) {
             Ok(matches) => return Ok(matches),

@@ -4,6 +4,7 @@ pub mod ca;
 pub mod connection;
 pub mod context;
 pub mod corrections;
+mod dashes;
 pub mod docker_hints;
 pub mod doctor;
 pub mod events;
