@@ -10,13 +10,15 @@ PACKAGES := systemd iproute2 nftables iptables iputils-ping procps dnsutils curl
 # For the linters of the page of `swarmctl ui`. Node.js from other sources includes npm, and may conflict with this package.
 PACKAGES += $(if $(shell command -v npm),,npm)
 FULL_PACKAGES := iperf3 podman crun ufw firewalld dbus rpm lintian binutils clang llvm libbpf-dev testssl.sh nginx sqlite3 xfsprogs
+# For the link between two regions.
+FULL_PACKAGES += vde-switch vde-wirefilter
 # For the servers on which `swarmctl host` is tested.
 FULL_PACKAGES += debootstrap debian-archive-keyring dpkg-dev openssh-client
 # For the tutorials' stand-ins for Docker Hub and its images.
 FULL_PACKAGES += docker-registry python3-pip
 # For the page of `swarmctl ui`. Any Chromium or Chrome will do; Ubuntu has the package only as a snap.
 FULL_PACKAGES += $(if $(shell command -v chromium chromium-browser google-chrome google-chrome-stable),,chromium)
-BENCH_PACKAGES := docker.io etcd-server busybox-static iperf3 ethtool strace netcat-openbsd
+BENCH_PACKAGES := docker.io etcd-server busybox-static iperf3 ethtool strace netcat-openbsd vde-switch vde-wirefilter
 # For the group `proxy`, which also needs `traefik` in PATH. nghttp2-client has h2load.
 BENCH_PACKAGES += nginx caddy nghttp2-client openssl curl procps
 # For the group `images`.
@@ -151,11 +153,12 @@ bench-vm: build bench-packages ## measure encryption in virtual machines: make b
 crash: packages ## run the full storage crash test (root)
 	CRASH_ROUNDS=$${CRASH_ROUNDS:-60} cargo test --locked -p swarm-raft --test crash -- --nocapture
 
-sim: ## simulate services (10,000 seeds) and clusters (1,000) with random faults; SEEDS=n sets both
+sim: ## simulate services (10,000 seeds), clusters (1,000) and Raft (8) with random faults; SEEDS=n sets the first two
 	SIM_SEEDS=$${SEEDS:-10000} cargo test --locked --release -p swarm-planner --test simulation
 	SIM_SEEDS=$${SEEDS:-1000} cargo test --locked --release -p swarm-tests -p swarm-gossip --test sim --test members -- --nocapture
+	RAFT_SEEDS=$${RAFT_SEEDS:-8} cargo test --locked -p swarm-raft --test cluster simulation:: -- --nocapture
 
-chaos: packages ## run a real cluster under random faults: make chaos SEED=1 SECONDS=300 ROUNDS=100 (root)
+chaos: full-packages ## run a real cluster under random faults: make chaos SEED=1 SECONDS=300 ROUNDS=100 (root)
 	cargo build --locked -p swarmd -p swarmctl
 	CHAOS_SEED=$(SEED) CHAOS_SECONDS=$(or $(SECONDS),300) CUT_OFF_ROUNDS=$(or $(ROUNDS),100) cargo test --locked -p swarm-tests --test chaos -- --nocapture --skip soak::
 

@@ -36,6 +36,7 @@ mod proxy;
 mod proxy_connections;
 mod proxy_upload;
 mod published;
+mod regions;
 mod report;
 mod rig;
 mod rolling_update;
@@ -64,6 +65,7 @@ type Measure = fn(&Rig) -> Result<Vec<Row>>;
 const GROUPS: &[(&str, &str, Measure)] = &[
     ("lifecycle", "init, a worker's join, a manager's join", lifecycle::rows),
     ("failover", "a leader killed, a leader stopped, a promotion, a worker lost", failover::rows),
+    ("regions", "a leader lost among five managers in two regions, against etcd", regions::rows),
     ("doctor", "`doctor` in clusters of 3 and 50 hosts, also right after some were cut off", doctor::rows),
     ("managers", "CPU time of three managers that have nothing to do", idle::managers),
     ("idle-services", "CPU time of managers that have 100 services", services::idle),

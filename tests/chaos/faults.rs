@@ -11,6 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 use swarm_proto::v1;
 use swarm_tests::poll::pause;
+use swarm_tests::regions::RegionLink;
 use swarm_tests::shim::Shim;
 use swarm_tests::wire::{self, TcpFilter};
 use swarm_tests::{Host, World};
@@ -27,6 +28,7 @@ pub struct Injector<'w> {
     /// The number of the leader's host as last reported; 0 if unknown.
     pub leader: &'w AtomicUsize,
     filter: TcpFilter,
+    link: RegionLink,
     /// Hosts whose daemon is being killed, restarted or suspended.
     busy: Mutex<BTreeSet<usize>>,
     /// Locked while the spare host leaves and joins again.
@@ -40,10 +42,11 @@ impl<'w> Injector<'w> {
         (workload, leader): (&'w Workload, &'w AtomicUsize),
         roles: Roles<'w>,
         shims: Vec<Shim>,
+        link: RegionLink,
     ) -> Self {
         let (filter, managers) = (TcpFilter::new(world.wire.net()), workload.managers.len());
         let (busy, spare, actions) = Default::default();
-        Self { world, shims, managers, workload, roles, leader, filter, busy, spare, actions }
+        Self { world, shims, managers, workload, roles, leader, filter, link, busy, spare, actions }
     }
 
     /// Carries out the whole plan. Then all faults are undone, every daemon runs, and every node has its first role
@@ -114,6 +117,13 @@ impl<'w> Injector<'w> {
             }
             Fault::Loss { percent } => {
                 self.drop_packets(&format!("{percent} % lost"), lasts, &[wire::random_share(percent)])
+            }
+            Fault::Delay { round_trip_ms } => {
+                self.log(&format!("round trip of {round_trip_ms} ms"));
+                self.link.set(round_trip_ms, 1)?;
+                pause(lasts);
+                self.log("round trip as before");
+                self.link.set(0, 0)
             }
             Fault::SlowDisk { target, ms } => self.on_host(target, |host| {
                 let shim = &self.shims[host.number - 1];

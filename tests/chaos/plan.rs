@@ -6,6 +6,7 @@ use swarm_tests::rng::Rng;
 /// The bounds of the time from one fault to the next, and of how long each lasts.
 const GAP_MS: (usize, usize) = (200, 2_500);
 const LASTS_MS: (usize, usize) = (150, 4_000);
+const SECOND_TRACK_MS: usize = 15_000;
 /// The largest error of a clock, in both directions.
 const OFFSET_S: usize = 3_600;
 
@@ -33,6 +34,8 @@ pub enum Fault {
     Cut { from: usize, to: usize },
     /// Drops this share of all control-plane packets.
     Loss { percent: usize },
+    /// Sets the round trip to the distant hosts, with 1 % loss.
+    Delay { round_trip_ms: u64 },
     /// Makes each fsync take this much longer.
     SlowDisk { target: Target, ms: usize },
     /// Changes the wall clock.
@@ -69,12 +72,35 @@ pub fn plan(seed: u64, seconds: usize, (managers, hosts): (usize, usize)) -> Vec
     loop {
         at_ms += between(&mut rng, GAP_MS);
         if at_ms >= seconds * 1_000 {
+            steps.extend(second_track(seed, seconds, (managers, hosts)));
+            steps.sort_by_key(|step| step.at_ms);
             return steps;
         }
         let fault = fault(&mut rng, managers, hosts);
         let lasts_ms = between(&mut rng, LASTS_MS);
         steps.push(Step { at_ms, lasts_ms, fault });
     }
+}
+
+/// Delays, and changes of role whose leader is lost at a random step. They overlap with the other faults.
+fn second_track(seed: u64, seconds: usize, (managers, hosts): (usize, usize)) -> Vec<Step> {
+    let mut rng = Rng::new(!seed);
+    let mut steps = Vec::new();
+    for at_ms in (0..seconds * 1_000).step_by(SECOND_TRACK_MS) {
+        let round_trip_ms = [0, 80, 250, 400][rng.below(4)];
+        steps.push(Step { at_ms, lasts_ms: SECOND_TRACK_MS * 9 / 10, fault: Fault::Delay { round_trip_ms } });
+        let change = match rng.below(2) {
+            0 => Fault::Promote(managers + 1 + rng.below(hosts - managers)),
+            _ => Fault::Demote(Target::Host(1 + rng.below(managers))),
+        };
+        let change_ms = at_ms + SECOND_TRACK_MS / 4;
+        steps.push(Step { at_ms: change_ms, lasts_ms: LASTS_MS.1, fault: change });
+        let interruption = [Fault::Kill, Fault::DropIncoming, Fault::Freeze][rng.below(3)](Target::Leader);
+        // A change takes a few hundred milliseconds, and some round trips.
+        let after_ms = rng.below(400 + 4 * round_trip_ms as usize);
+        steps.push(Step { at_ms: change_ms + after_ms, lasts_ms: LASTS_MS.1, fault: interruption });
+    }
+    steps
 }
 
 fn fault(rng: &mut Rng, managers: usize, hosts: usize) -> Fault {

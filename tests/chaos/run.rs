@@ -18,6 +18,7 @@ use std::thread;
 use std::time::Duration;
 use swarm_tests::linear::{Violation, check_history};
 use swarm_tests::poll::pause;
+use swarm_tests::regions::RegionLink;
 use swarm_tests::sandbox::all_ping;
 use swarm_tests::shim::{self, Shim};
 use swarm_tests::stream::Stream;
@@ -40,6 +41,8 @@ const ENDING: Duration = Duration::from_secs(30);
 const MEASURE_EVERY: Duration = Duration::from_millis(500);
 /// The hosts whose sandboxes send datagrams all the time.
 const TALKERS: [usize; 3] = [1, 4, 5];
+/// The hosts in the second region. No datagram of a talker may be lost, so they are not among them.
+const DISTANT: [usize; 2] = [3, SPARE];
 
 /// The directory for histories that are not linearizable.
 fn history_directory() -> PathBuf {
@@ -56,6 +59,7 @@ pub fn run(seed: u64, seconds: usize) {
 }
 
 fn play(world: &World, seed: u64, plan: &[Step]) -> Result<()> {
+    let link = RegionLink::new(world, &DISTANT.map(|number| world.host(number)))?;
     let shims = form_cluster(world)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let talkers = attach_talkers(world)?;
@@ -71,7 +75,7 @@ fn play(world: &World, seed: u64, plan: &[Step]) -> Result<()> {
     }
     let roles =
         Roles { world, workload: &workload, runtime: runtime.handle().clone(), spare: world.host(SPARE) };
-    let injector = Injector::new(world, (&workload, &leader), roles, shims);
+    let injector = Injector::new(world, (&workload, &leader), roles, shims, link);
     let (faults, usage) = measure_during(world, || injector.play(plan));
     let healed = faults.and_then(|()| final_checks::wait_until_writable(&runtime, &workload));
     workload.end();

@@ -55,6 +55,27 @@ mod slow {
     }
 
     #[test]
+    fn manager_without_a_path_to_the_leader_keeps_its_task() {
+        scenario(Setup::hosts(3).quick_elections(), |w| {
+            let [leader, cut_off, third] = [1, 2, 3].map(|number| w.host(number));
+            let _engines = [Engine::start_on(leader, w.dir())?, Engine::start_on(cut_off, w.dir())?];
+            w.form(&["manager", "manager"])?;
+            wait_for_engines(leader, 2)?;
+            let container = run_task_on(cut_off, leader)?;
+            cut_off.sh(&format!("ip route add blackhole {}", leader.ip))?.ok()?;
+            // Long enough for the node to move its session, or to be given up.
+            for _ in 0..40 {
+                let nodes = third.nodes()?;
+                ensure!(nodes.iter().all(|node| node.status != "Down"), "{nodes:?}");
+                pause(std::time::Duration::from_millis(500));
+            }
+            let info = third.ctl("info")?.ok()?;
+            ensure!(info.contains("no path to the leader (h2)") && !info.contains("start it"), "{info}");
+            ensure_task_stayed(cut_off, leader, &container)
+        });
+    }
+
+    #[test]
     fn task_is_replaced_if_its_engine_stops_after_the_daemon() {
         scenario(Setup::hosts(2), |w| {
             let engines = form(w, 2)?;

@@ -76,6 +76,7 @@ mod partitions;
 mod policies;
 mod ports;
 mod recovery;
+mod regions;
 mod releases;
 mod removed_nodes;
 mod repair;

@@ -23,6 +23,7 @@ pub mod pebble;
 pub mod podman;
 pub mod poll;
 pub mod project;
+pub mod regions;
 pub mod rng;
 pub mod run;
 pub mod sandbox;

@@ -67,7 +67,7 @@ pub struct Args {
     #[arg(long, value_enum, ignore_case = true)]
     fast_path: Option<FastPath>,
     /// How long a manager waits for the leader before it starts an election, from 250ms to 5s. A leader that is only silent
-    /// gets at least 2s. Raise it on all managers if slow links or disks cause elections [default: 250ms]
+    /// gets at least 2s. Raise it on all managers if stalls or slow disks cause elections [default: 250ms]
     #[arg(long, value_name = "DURATION", value_parser = election_timeout)]
     election_timeout: Option<Duration>,
     /// Behave like an older release with this feature level, to test a cluster upgrade

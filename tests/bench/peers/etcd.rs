@@ -1,4 +1,4 @@
-//! Runs three members of etcd on hosts of their own.
+//! Runs members of etcd on hosts of their own.
 
 use crate::interrupt;
 use anyhow::{Context, Result, bail};
@@ -68,7 +68,7 @@ impl<'w> Etcd<'w> {
 }
 
 pub struct Member<'w> {
-    host: &'w Host,
+    pub host: &'w Host,
     cluster: String,
     under: Vec<String>,
     data: tempfile::TempDir,

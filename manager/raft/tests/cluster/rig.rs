@@ -1,27 +1,23 @@
-//! Test nodes, and a network between them that can be cut and healed.
+//! Starts test nodes and groups of them.
 
 use std::collections::{BTreeMap, HashSet};
-use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use futures::TryStreamExt;
-use futures::future::BoxFuture;
-use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use swarm_raft::{
-    Dial, FreeSpace, Member, ProposeError, RaftConfig, RaftNode, ReplicatedStateMachine, SnapshotSettings,
+    FreeSpace, Member, ProposeError, RaftConfig, RaftNode, ReplicatedStateMachine, SnapshotSettings,
     StartError, StateMachineError, StoreKey, Timing,
 };
 use tempfile::TempDir;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
-use tonic::transport::{Channel, Endpoint, Server};
+use tonic::transport::Server;
+
+use crate::network::TestNetwork;
 
 pub const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
@@ -68,127 +64,6 @@ impl ReplicatedStateMachine for CommandLog {
     fn restore(&mut self, _: u64, bytes: &[u8]) -> Result<(), StateMachineError> {
         *self.0.lock() = rmp_serde::from_slice(bytes).map_err(|e| StateMachineError(e.to_string()))?;
         Ok(())
-    }
-}
-
-/// Pairs (from, to) that are cut off from each other, and how often each pair was dialed.
-#[derive(Clone, Default)]
-pub struct TestNetwork {
-    cut: Arc<Mutex<HashSet<(u64, u64)>>>,
-    dials: Arc<Mutex<BTreeMap<(u64, u64), u32>>>,
-    /// Readers of connections that are cut.
-    readers: Arc<Mutex<Vec<Waker>>>,
-}
-
-impl TestNetwork {
-    /// Cuts all connections between a node and `others`.
-    pub fn cut_off(&self, id: u64, others: &[u64]) {
-        let pairs = others.iter().flat_map(|other| [(id, *other), (*other, id)]);
-        self.cut.lock().extend(pairs);
-    }
-
-    pub fn heal(&self) {
-        self.cut.lock().clear();
-        let readers = std::mem::take(&mut *self.readers.lock());
-        readers.into_iter().for_each(Waker::wake);
-    }
-
-    fn is_cut(&self, pair: (u64, u64)) -> bool {
-        self.cut.lock().contains(&pair)
-    }
-
-    /// Connections that `from` has tried to open to `to`.
-    pub fn dials(&self, from: u64, to: u64) -> u32 {
-        self.dials.lock().get(&(from, to)).copied().unwrap_or_default()
-    }
-}
-
-/// A connection between two nodes. While it is cut, all bytes are lost; afterwards it is reset.
-struct TestConnection {
-    tcp: TcpStream,
-    pair: (u64, u64),
-    network: TestNetwork,
-    dead: bool,
-}
-
-impl TestConnection {
-    /// Notes whether the connection is cut now. Returns true if bytes pass, and an error after a cut, because bytes
-    /// were lost.
-    fn update_state(&mut self) -> io::Result<bool> {
-        let (from, to) = self.pair;
-        let cut = self.network.is_cut((from, to)) || self.network.is_cut((to, from));
-        self.dead |= cut;
-        if self.dead && !cut {
-            return Err(io::ErrorKind::ConnectionReset.into());
-        }
-        Ok(!cut)
-    }
-}
-
-impl AsyncRead for TestConnection {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let before = buf.filled().len();
-        let polled = Pin::new(&mut self.tcp).poll_read(cx, buf);
-        if self.update_state()? {
-            return polled;
-        }
-        // Discard what was read, and wait until the cut is healed.
-        buf.set_filled(before);
-        self.network.readers.lock().push(cx.waker().clone());
-        // The cut may have been healed before the waker was stored.
-        self.update_state()?;
-        Poll::Pending
-    }
-}
-
-impl AsyncWrite for TestConnection {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        if self.update_state()? {
-            Pin::new(&mut self.tcp).poll_write(cx, bytes)
-        } else {
-            Poll::Ready(Ok(bytes.len()))
-        }
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.tcp).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.tcp).poll_shutdown(cx)
-    }
-}
-
-/// Dials over the test network. The node name of each member is its Raft ID.
-struct Dialler {
-    me: u64,
-    network: TestNetwork,
-}
-
-impl Dial for Dialler {
-    fn channel(&self, member: &Member) -> BoxFuture<'static, Result<Channel, String>> {
-        let pair = (self.me, member.node.parse().unwrap());
-        let (addr, network) = (member.addr, self.network.clone());
-        *network.dials.lock().entry(pair).or_default() += 1;
-        let connect = move |_| {
-            let network = network.clone();
-            async move {
-                if network.is_cut(pair) {
-                    std::future::pending::<()>().await;
-                }
-                let tcp = TcpStream::connect(addr).await?;
-                tcp.set_nodelay(true)?;
-                Ok::<_, io::Error>(TokioIo::new(TestConnection { tcp, pair, network, dead: false }))
-            }
-        };
-        Box::pin(async move {
-            let endpoint = Endpoint::from_shared(format!("http://{addr}")).map_err(|e| e.to_string())?;
-            endpoint.connect_with_connector(tower::service_fn(connect)).await.map_err(|e| e.to_string())
-        })
     }
 }
 
@@ -269,7 +144,7 @@ impl Rig {
         let member = Member { node: id.to_string(), addr: listener.local_addr().unwrap() };
         self.addrs.insert(id, member.addr);
         let command_log = CommandLog::default();
-        let dial = Arc::new(Dialler { me: id, network: self.network.clone() });
+        let dial = self.network.dialler(id);
         let full = self.full.clone();
         let free = move |_: &Path| Ok(full.lock().get(&id).copied().unwrap_or(u64::MAX));
         let defaults = RaftConfig { timing: self.timing, ..config(id, &self.dir(id)) };
