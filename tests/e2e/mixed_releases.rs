@@ -123,6 +123,52 @@ fn upgrade_can_be_rolled_back_before_the_level_rises() {
     });
 }
 
+mod slow {
+    use super::*;
+
+    /// Erases the manager's log, so that it needs a snapshot from the leader.
+    fn refill(w: &World, host: &Host, start: impl Fn(&Host) -> Result<()>) -> Result<()> {
+        host.stop()?;
+        std::fs::remove_dir_all(host.state_dir().join("raft"))?;
+        start(host)?;
+        eventually("the manager has the state again", || host.network("first"))?;
+        w.wait_until_ready(3)
+    }
+
+    /// Restarts leaders until the wanted one leads.
+    fn pass_leadership(w: &World, is_wanted: impl Fn(&Host) -> bool) -> Result<()> {
+        eventually("the other release leads", || {
+            w.wait_until_ready(3)?;
+            let leader = w.leader()?;
+            if !is_wanted(leader) {
+                restart_with(leader, if leader.number == 3 { Host::start } else { start_older })?;
+            }
+            ensure!(is_wanted(leader), "{} leads", leader.name);
+            Ok(())
+        })
+    }
+
+    #[test]
+    fn leadership_and_snapshots_pass_between_releases() {
+        scenario(Setup::hosts(3).never_retried(), |w| {
+            form_older(w, &["manager", "manager"])?;
+            let [h1, h2, newer] = [1, 2, 3].map(|number| w.host(number));
+            create_network(h1, "first")?;
+            h1.ctl("update --snapshot-interval 20")?.ok()?;
+            // More than the entries that stay behind a snapshot.
+            (0..130)
+                .try_for_each(|n| h1.ctl(&format!("node update --label-add n={n} h1"))?.ok().map(drop))?;
+            refill(w, newer, Host::start)?;
+            check_writes(w, 3, "older_leads")?;
+            pass_leadership(w, |leader| leader.number == newer.number)?;
+            refill(w, h2, start_older)?;
+            check_writes(w, 3, "newer_leads")?;
+            pass_leadership(w, |leader| leader.number != newer.number)?;
+            check_writes(w, 3, "older_leads_again")
+        });
+    }
+}
+
 #[test]
 fn manager_below_the_feature_level_does_not_start() {
     scenario(Setup::hosts(3).quick_elections(), |w| {

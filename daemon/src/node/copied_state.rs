@@ -21,7 +21,7 @@ use anyhow::bail;
 use std::net::SocketAddr;
 use std::time::Duration;
 use swarm_identity::{Credentials, Dialler};
-use swarm_manager::last_known_address;
+use swarm_manager::{Timing, last_known_address};
 
 /// Timeout for another daemon with this node's identity to answer.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
@@ -38,12 +38,13 @@ pub struct StartingMember {
 pub async fn check_not_a_copy(
     member: Membership,
     credentials: &Credentials,
+    timing: Timing,
 ) -> anyhow::Result<StartingMember> {
     let dialler = Dialler::new(credentials.clone());
     check_no_duplicate_at(member.advertise, &member, &dialler).await?;
     let own = member.advertise.to_string();
     let others: Vec<String> = member.seeds().into_iter().filter(|addr| *addr != own).collect();
-    match last_known_address(&dialler, &others, &member.listed).await {
+    match last_known_address(&dialler, &others, &member.listed, timing).await {
         Some(found) if found.addr != member.advertise => {
             check_no_duplicate_at(found.addr, &member, &dialler).await?;
             // A daemon writes each move (change of its address) to disk before it reports it. So a count above the one on disk

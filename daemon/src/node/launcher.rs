@@ -174,7 +174,9 @@ impl Launcher {
         member: Membership,
         credentials: &Credentials,
     ) -> anyhow::Result<Membership> {
-        let StartingMember { member, raft_is_outdated } = check_not_a_copy(member, credentials).await?;
+        let timing = swarm_manager::Timing::remembered_in(&self.state.raft());
+        let StartingMember { member, raft_is_outdated } =
+            check_not_a_copy(member, credentials, timing).await?;
         if raft_is_outdated {
             tracing::warn!(
                 "another daemon ran as this manager on a copy of this state directory; rejoining Raft as a new member"

@@ -1,10 +1,15 @@
 //! Derives Raft's timeouts from the configuration and from the round trip between the managers.
 
 use std::ops::RangeInclusive;
+use std::path::Path;
 use std::time::Duration;
+
+use crate::round_trip_file;
 
 /// Shorter round trips fit into the configured timeouts.
 const MIN_ROUND_TRIP: Duration = Duration::from_millis(10);
+/// Longer ones would outlast the leader's lease, so longer timeouts would not help.
+const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
 /// The election timeout grows by this many round trips: enough for the pre-votes, the votes and a lost packet.
 const TRIPS_PER_ELECTION: u32 = 4;
 /// With 1 % loss, TCP moves about twelve packets in a round trip. This is half of that.
@@ -62,8 +67,13 @@ impl Timing {
         if round_trip < MIN_ROUND_TRIP {
             return self;
         }
-        let far = Self { round_trip_ms: to_ms(round_trip), ..self };
+        let far = Self { round_trip_ms: to_ms(round_trip.min(MAX_ROUND_TRIP)), ..self };
         far.with_election_timeout(far.plus_round_trips(self.election_min(), TRIPS_PER_ELECTION))
+    }
+
+    /// The default timeouts, for the round trip that the Raft node in `dir` has last measured.
+    pub fn remembered_in(dir: &Path) -> Self {
+        Self::DEFAULT.with_round_trip(round_trip_file::read(dir).unwrap_or_default())
     }
 
     /// The deadline for an exchange between managers that takes `trips` round trips, and at most `local` without latency.
@@ -123,7 +133,7 @@ impl Timing {
     }
 
     /// How much longer a message of this size may take on a distant, lossy link.
-    pub(crate) fn transfer_time(&self, bytes: usize) -> Duration {
+    pub fn transfer_time(&self, bytes: usize) -> Duration {
         self.plus_round_trips(Duration::ZERO, u32::try_from(bytes / MIN_BYTES_PER_TRIP).unwrap_or(u32::MAX))
     }
 }
@@ -167,7 +177,7 @@ mod tests {
     #[test]
     fn distant_managers_get_longer_timeouts_up_to_a_limit() {
         let at = |round_trip| Timing::DEFAULT.with_round_trip(ms(round_trip));
-        assert_eq!([80, 250, 400, 3_000].map(|trip| at(trip).election_max_ms), [912, 2_000, 2_960, 8_000]);
+        assert_eq!([80, 250, 400, 3_000].map(|trip| at(trip).election_max_ms), [912, 2_000, 2_960, 6_800]);
         assert_eq!(
             [0, 80, 250, 400].map(|trip| at(trip).failover().as_millis()),
             [2_062, 2_382, 3_062, 4_622]

@@ -266,8 +266,13 @@ impl Proposer {
         request: RequestId,
         deadline: Instant,
     ) -> Attempt {
+        let message = match forwarded(permit, request) {
+            Ok(message) => message,
+            Err(failed) => return Attempt::Failed(failed),
+        };
+        // The command travels to the leader, and from there to a majority.
+        let deadline = deadline + self.raft.timing().transfer_time(2 * message.get_ref().command.len());
         let call = async {
-            let message = forwarded(permit, request).map_err(Attempt::Failed)?;
             let mut client = self.links.membership(member).await.map_err(|_| Attempt::NotNow)?;
             client.propose(message).await.map_err(|status| self.classify_leader_error(member, status))
         };

@@ -47,7 +47,7 @@ impl HostProbes {
         let suspects = ctx.no_answer_reports.suspects(Instant::now());
         ctx.replica.read(|state| self.collect_results(state));
         ctx.replica.read(|state| self.watch.observe(state, &suspects, leads, now));
-        ctx.replica.read(|state| self.start_probes(state, now));
+        ctx.replica.read(|state| self.start_probes(state, now, ctx.peers.links.deadline(PROBE_DEADLINE, 2)));
         let commands = ctx.replica.read(|state| self.watch.take_commands(state));
         let proposals = commands.into_iter().map(|command| record_grace(ctx, command));
         futures::stream::iter(proposals).buffer_unordered(PARALLEL_PROPOSALS).collect::<()>().await;
@@ -70,17 +70,17 @@ impl HostProbes {
         }
     }
 
-    fn start_probes(&mut self, state: &State, now: Now) {
+    fn start_probes(&mut self, state: &State, now: Now, deadline: Duration) {
         for id in self.watch.begin_probes(now) {
             let Some(node) = state.node(&id) else { continue };
             let addr = state.gossip_addr(node);
-            self.running.spawn(probe(id, addr, node.status.state == NodeState::Ready));
+            self.running.spawn(probe(id, addr, node.status.state == NodeState::Ready, deadline));
         }
     }
 }
 
-async fn probe(node: NodeId, addr: SocketAddr, has_session: bool) -> ProbeResult {
-    let (response, connection) = connect_to_host(None, addr, PROBE_DEADLINE).await;
+async fn probe(node: NodeId, addr: SocketAddr, has_session: bool, deadline: Duration) -> ProbeResult {
+    let (response, connection) = connect_to_host(None, addr, deadline).await;
     let exits = match connection {
         Some(stream) if !has_session => read_exits(stream).await.unwrap_or_default(),
         _ => ExitReport::default(),

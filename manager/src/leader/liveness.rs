@@ -82,11 +82,7 @@ impl Liveness {
             let Some(next) = next_state(current.state) else { continue };
             let since = self.unserved_since(node, current, now);
             let grace = if next == NodeState::Down { graces.down } else { graces.unknown };
-            let grace = if stranded.contains(&node) && next == NodeState::Unknown {
-                grace + graces.stranded
-            } else {
-                grace
-            };
+            let grace = if stranded.contains(&node) { grace + graces.stranded } else { grace };
             if unreachable.contains(&node) || now.saturating_duration_since(since) >= grace {
                 changes.push(StateChange { node, state: next });
             }

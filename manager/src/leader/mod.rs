@@ -171,7 +171,7 @@ impl Rounds {
         let grace_periods = GracePeriods {
             unknown: ctx.peers.links.deadline(heartbeat * UNKNOWN_AFTER, 4),
             down: heartbeat * DOWN_AFTER,
-            stranded: ctx.peers.links.deadline(heartbeat * STRANDED_FOR, 20),
+            stranded: heartbeat * STRANDED_FOR + ctx.raft.timing().election_delay() * 2,
         };
         let since_election =
             self.elected_at.filter(|_| self.leads).map_or(Duration::MAX, |time| time.elapsed());
@@ -240,7 +240,7 @@ impl ManagerView {
     }
 
     /// Whether the node has a session: with this manager, or, according to the record, with another manager that
-    /// responds to the leader. A manager that is cut off from the leader still serves its own node.
+    /// responds to the leader.
     fn is_served(&self, ctx: &ManagerContext, state: &State, node: &Node) -> bool {
         let Some(session) = state.session(&node.id) else {
             return false;
@@ -248,8 +248,7 @@ impl ManagerView {
         if session.manager == self.me {
             return ctx.replica.sessions().holds(node.id);
         }
-        let is_cut_off_manager = session.manager == node.id && self.cut_off.contains(&node.id);
-        is_cut_off_manager || (node.status.state == NodeState::Ready && self.heard.contains(&session.manager))
+        node.status.state == NodeState::Ready && self.heard.contains(&session.manager)
     }
 
     fn is_stranded(&self, state: &State, node: &Node) -> bool {

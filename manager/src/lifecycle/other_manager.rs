@@ -12,7 +12,7 @@ use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 
 /// How long to wait for one of the other managers.
-const DIAL_DEADLINE: Duration = Duration::from_secs(1);
+const DIAL_DEADLINE: Duration = Duration::from_secs(2);
 
 impl Manager {
     /// Whether this manager has no state and no Raft members. It gets both from the other managers.

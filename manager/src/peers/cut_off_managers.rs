@@ -1,7 +1,7 @@
 //! Finds managers that run and lack only their path to the leader. The leader asks the other managers to probe them.
 
-use super::survey::survey_manager;
-use crate::peers::Peers;
+use super::survey::{lineage_of, survey_manager};
+use crate::peers::{Peers, epochs};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
@@ -70,5 +70,7 @@ pub async fn probe_managers(peers: &Peers, raft_ids: &[u64]) -> Vec<u64> {
 
 async fn probe(peers: &Peers, raft_id: u64, voter: &Member) -> Option<u64> {
     let peer = ManagerPeer { node: voter.node.parse().ok()?, addr: voter.addr };
-    survey_manager(&peers.links, &peer, v1::SurveyRequest::default()).await.map(|_| raft_id)
+    let response = survey_manager(&peers.links, &peer, v1::SurveyRequest::default()).await?;
+    // A manager of another epoch has left this Raft group, so no path is at fault.
+    (lineage_of(&response).epoch == epochs::lineage(peers).epoch).then_some(raft_id)
 }

@@ -151,7 +151,10 @@ impl swarm_raft::Dial for Links {
         let (links, member) = (self.clone(), member.clone());
         Box::pin(async move {
             let node = member.node.parse::<NodeId>().map_err(|e| e.to_string())?;
-            links.connect(node, member.addr).await
+            let dial = |addr: SocketAddr| links.dialler.for_replication(addr.into(), node);
+            links
+                .first_to_respond(node, member.addr, |addr| dial(addr).map_err(|e| e.to_string()).boxed())
+                .await
         })
     }
 }

@@ -163,7 +163,13 @@ async fn only_listed_managers_report_the_last_known_address() {
     let as_itself = serve_false_answers(FalseAnswers { node: itself, found }, &removed).await.to_string();
     let as_another = serve_false_answers(FalseAnswers { node: host_id, found }, &removed).await.to_string();
     let asked = [as_itself, as_another];
-    assert_eq!(last_known_address(&me, &asked, &[host_id].into()).await, None);
+    assert_eq!(
+        last_known_address(&me, &asked, &[host_id].into(), swarm_manager::Timing::DEFAULT).await,
+        None
+    );
     // A node in the list is believed.
-    assert_eq!(last_known_address(&me, &asked, &[itself].into()).await.unwrap().addr, found);
+    assert_eq!(
+        last_known_address(&me, &asked, &[itself].into(), swarm_manager::Timing::DEFAULT).await.unwrap().addr,
+        found
+    );
 }

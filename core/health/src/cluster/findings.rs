@@ -23,13 +23,14 @@ const DAY_MS: u64 = 24 * 3_600_000;
 
 const FREE_SPACE: &str = "Free up space on these disks.";
 const KERNEL_LOG: &str = "Check the kernel log on these hosts for disk errors.";
+const CONNECT_MANAGERS: &str = "These hosts are up. Allow TCP port 2377 between all managers.";
 const FIND_MANAGERS: &str = "Start the managers that are down, and allow TCP port 2377 between all managers.";
 
 /// A forced recovery makes the manager that runs it the only one. The command refuses if another manager has
 /// newer data.
-fn start_managers() -> String {
+fn start_managers(hosts: &str) -> String {
     format!(
-        "Start these hosts, or run `{}` there. Only if they are permanently lost, run on one of the remaining managers: `{}`",
+        "Start {hosts}, or run `{}` there. Only if they are permanently lost, run on one of the remaining managers: `{}`",
         restart_daemon(),
         force_new_cluster()
     )
@@ -80,19 +81,20 @@ impl ClusterFacts {
         format!("{fix} If it is permanently lost, run on a manager: `{remove}`")
     }
 
-    /// The node's worker has a session, but its manager does not answer.
+    /// The node runs, but its manager does not answer.
     pub(super) fn silent_manager(&self, node: &NodeFacts) -> Finding {
         let host = self.name(&node.node);
+        let open_port = format!(
+            "Allow TCP port 2377 on {host} from the other managers. If its address has changed, run there, with its new address and the \
+             address of another manager: `{}`",
+            rejoin_with_address()
+        );
         Finding {
             what: format!(
                 "The manager on {host} is not responding to the other managers, although the host is up."
             ),
             breaks: self.tolerated_losses(),
-            fix: format!(
-                "Allow TCP port 2377 on {host} from the other managers. If its address has changed, run there, with its new address and the \
-                 address of another manager: `{}`",
-                rejoin_with_address()
-            ),
+            fix: self.managers.latency_fix().unwrap_or(open_port),
             ..Finding::on(&node.node, SILENT_MANAGER, Severity::Risk)
         }
     }
@@ -158,12 +160,23 @@ impl ClusterFacts {
             FREE_SPACE.to_string()
         } else if away.is_empty() && !hanging.is_empty() {
             KERNEL_LOG.to_string()
-        } else if !away.is_empty() && away.iter().all(|node| node.is_alive) {
-            self.managers.latency_fix().unwrap_or_else(start_managers)
         } else {
-            start_managers()
+            self.reconnect_managers(away)
         };
         Some(quorum_lost(&why.join(", and "), &fix))
+    }
+
+    /// Advises to start only the managers that do not run.
+    fn reconnect_managers(&self, away: &[&NodeFacts]) -> String {
+        let (running, down): (Vec<&NodeFacts>, Vec<&NodeFacts>) =
+            away.iter().partition(|node| self.managers.is_running(node));
+        if running.is_empty() {
+            start_managers("these hosts")
+        } else if down.is_empty() {
+            self.managers.latency_fix().unwrap_or_else(|| CONNECT_MANAGERS.into())
+        } else {
+            start_managers(&hosts(down.into_iter()))
+        }
     }
 
     pub(super) fn quorum_on_reserve(&self) -> Finding {

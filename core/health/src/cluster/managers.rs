@@ -1,14 +1,15 @@
 //! The findings about Raft itself: managers that are too far apart, and a change of managers that is half done.
 
-use super::ManagerFacts;
+use super::{ManagerFacts, NodeFacts};
 use crate::{Finding, NodeRef, Severity};
 use alloc::format;
 use alloc::string::String;
+use core::time::Duration;
 
 /// The longest round trip between two managers that is supported.
-const MAX_ROUND_TRIP_MS: u64 = 400;
+const MAX_ROUND_TRIP: Duration = Duration::from_millis(400);
 /// A measurement includes the time that both managers take.
-const TOLERANCE_MS: u64 = 40;
+const TOLERANCE: Duration = Duration::from_millis(40);
 
 const MOVE_MANAGERS: &str = "Look for an overloaded link or an indirect route, or replace the distant managers with nearer nodes. \
                              Workers may be farther away.";
@@ -17,16 +18,25 @@ const MOVE_MANAGERS: &str = "Look for an overloaded link or an indirect route, o
 pub struct ManagerRoundTrip {
     pub from: NodeRef,
     pub to: NodeRef,
-    pub ms: u64,
+    pub time: Duration,
 }
 
 impl ManagerFacts {
-    fn too_far(&self) -> Option<&ManagerRoundTrip> {
-        self.longest_round_trip.as_ref().filter(|trip| trip.ms > MAX_ROUND_TRIP_MS + TOLERANCE_MS)
+    fn too_far(&self) -> impl Iterator<Item = &ManagerRoundTrip> {
+        self.round_trips.iter().filter(|trip| trip.time > MAX_ROUND_TRIP + TOLERANCE)
+    }
+
+    fn farthest(&self) -> Option<&ManagerRoundTrip> {
+        self.too_far().max_by_key(|trip| trip.time)
+    }
+
+    /// Gossip may give up on a node that is too far away, although its manager responds.
+    pub(super) fn is_running(&self, node: &NodeFacts) -> bool {
+        node.is_alive || self.too_far().any(|trip| trip.to.id == node.node.id)
     }
 
     pub(super) fn high_latency(&self) -> Option<Finding> {
-        let trip = self.too_far()?;
+        let trip = self.farthest()?;
         Some(Finding {
             what: describe(trip),
             breaks: "Changes are slow and may time out, and the managers may lose their leader.".into(),
@@ -35,16 +45,19 @@ impl ManagerFacts {
         })
     }
 
-    /// The fix for a missing quorum, if the latency explains it.
+    /// The fix for managers that run but do not work together, if the latency explains that.
     pub(super) fn latency_fix(&self) -> Option<String> {
-        self.too_far().map(|trip| format!("{} {MOVE_MANAGERS}", describe(trip)))
+        self.farthest().map(|trip| format!("{} {MOVE_MANAGERS}", describe(trip)))
     }
 }
 
-fn describe(ManagerRoundTrip { from, to, ms }: &ManagerRoundTrip) -> String {
+fn describe(ManagerRoundTrip { from, to, time }: &ManagerRoundTrip) -> String {
     format!(
-        "The round trip between managers {} and {} takes {ms} ms, and the limit is {MAX_ROUND_TRIP_MS} ms.",
-        from.hostname, to.hostname
+        "The round trip between managers {} and {} takes {} ms, and the limit is {} ms.",
+        from.hostname,
+        to.hostname,
+        time.as_millis(),
+        MAX_ROUND_TRIP.as_millis()
     )
 }
 

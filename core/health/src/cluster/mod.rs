@@ -133,8 +133,8 @@ pub struct ManagerFacts {
     /// There has been no leader for longer than an election takes.
     pub is_leaderless: bool,
     pub leader: Option<NodeId>,
-    /// From this manager to the farthest one that responds.
-    pub longest_round_trip: Option<ManagerRoundTrip>,
+    /// From this manager to the others that respond.
+    pub round_trips: Vec<ManagerRoundTrip>,
 }
 
 /// Which nodes responded during an examination (a run of `swarmctl doctor`). Empty if no node was queried.
@@ -275,10 +275,11 @@ impl ClusterReport {
         for node in lost {
             let id = &node.node.id;
             let has_session = node.state == NodeState::Ready || answers.answered.contains(id);
+            let runs = facts.managers.is_running(node);
             // The records say that a node is ready for a few seconds after it goes down.
-            let has_just_died = answers.silent.contains(id) && !node.is_alive;
+            let has_just_died = answers.silent.contains(id) && !runs;
             let only_lacks_session = node.is_alive && !is_away(node) && !has_session;
-            let only_manager_is_silent = node.is_manager && has_session && !has_just_died;
+            let only_manager_is_silent = node.is_manager && (has_session || runs) && !has_just_died;
             if only_lacks_session {
                 self.findings.push(without_session(node));
             } else if only_manager_is_silent {

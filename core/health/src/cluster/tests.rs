@@ -98,9 +98,10 @@ fn dead_manager_is_one_finding_that_names_the_risk() {
 #[test]
 fn latency_beyond_the_limit_is_named_as_the_cause() {
     let apart = |ms| {
-        let [from, to] = [1, 3].map(|number| node(number, NodeState::Ready).node);
-        let longest_round_trip = Some(ManagerRoundTrip { from, to, ms });
-        ClusterFacts { managers: ManagerFacts { longest_round_trip, ..cluster().managers }, ..cluster() }
+        let [from, to @ ..] = [1, 2, 3].map(|number| node(number, NodeState::Ready).node);
+        let time = core::time::Duration::from_millis(ms);
+        let round_trips = to.map(|to| ManagerRoundTrip { from: from.clone(), to, time }).into();
+        ClusterFacts { managers: ManagerFacts { round_trips, ..cluster().managers }, ..cluster() }
     };
     assert_eq!(lasting(apart(405)), ClusterReport::default());
     let mut facts = apart(900);
@@ -108,12 +109,25 @@ fn latency_beyond_the_limit_is_named_as_the_cause() {
     facts.managers.is_leaderless = true;
     for away in [vec![], vec![id(2), id(3)]] {
         facts.managers.away.extend(away);
-        facts.nodes.iter_mut().for_each(|node| node.is_alive = true);
         let report = lasting(facts.clone());
         assert_eq!(codes(&report), [QUORUM_LOST, "manager-latency"]);
         let fix = &report.findings[0].fix;
         assert!(fix.contains("h1 and h3 takes 900 ms") && !fix.contains("Start"), "{fix}");
     }
+}
+
+#[test]
+fn only_managers_that_are_down_are_to_be_started() {
+    let fix = |away: &[u8], alive: &[usize]| {
+        let mut facts = cluster();
+        facts.managers.away.extend(away.iter().copied().map(id));
+        facts.nodes[2].state = NodeState::Down;
+        alive.iter().for_each(|number| facts.nodes[number - 1].is_alive = true);
+        lasting(facts).findings.remove(0).fix
+    };
+    assert!(fix(&[2, 3], &[2]).starts_with("Start h3, or"));
+    assert!(fix(&[2, 3], &[2, 3]).starts_with("These hosts are up."));
+    assert!(fix(&[3], &[3]).starts_with("Allow TCP port 2377 on h3"));
 }
 
 #[test]

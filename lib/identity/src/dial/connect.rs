@@ -49,6 +49,8 @@ pub(super) enum ExpectedPeer {
 pub(super) enum Traffic {
     Requests,
     ManyStreams,
+    /// Raft's messages. A ping may wait behind a snapshot, and Raft has deadlines of its own.
+    Replication,
     /// One image or volume.
     Transfer,
 }

@@ -67,6 +67,12 @@ impl Dialler {
         self.channel(addr.into(), ExpectedPeer::Node(node)).await
     }
 
+    /// Like [`Self::to_node`], for Raft.
+    pub async fn for_replication(&self, addr: Address, node: NodeId) -> Result<Channel, DialError> {
+        let mode = ClientMode::Member(self.credentials.clone());
+        channel_for(addr, mode, ExpectedPeer::Node(node), Traffic::Replication).await
+    }
+
     /// Connects to any manager of our cluster without a certificate, because ours expired.
     pub async fn to_manager_without_certificate(&self, addr: &str) -> Result<Channel, DialError> {
         channel(
@@ -127,6 +133,7 @@ async fn channel_for(
     let (window, ping_timeout) = match traffic {
         Traffic::Requests => (BULK_WINDOW, KEEP_ALIVE_TIMEOUT),
         Traffic::ManyStreams => (STREAM_WINDOW, KEEP_ALIVE_TIMEOUT),
+        Traffic::Replication => (BULK_WINDOW, TRANSFER_PING_TIMEOUT),
         Traffic::Transfer => (TRANSFER_WINDOW, TRANSFER_PING_TIMEOUT),
     };
     // The connector knows the real address and the expected server.

@@ -17,6 +17,9 @@ use crate::api::Member;
 use crate::error::MemberError;
 use crate::types::{StoredMembership, Types};
 
+const CATCH_UP_CHECK: Duration = Duration::from_secs(1);
+/// A new member that has not responded for this long is given up.
+const MAX_SILENCE: Duration = Duration::from_secs(30);
 const FINISH_RETRY: Duration = Duration::from_millis(500);
 
 pub async fn bootstrap(node: &Inner, me: Member) -> Result<(), MemberError> {
@@ -80,12 +83,15 @@ pub async fn update(node: &Inner, id: u64, member: Member) -> Result<(), MemberE
 }
 
 pub async fn promote(node: &Inner, id: u64) -> Result<(), MemberError> {
+    if node.is_leader() {
+        wait_until_settled(node).await?;
+    }
     let (is_voter, is_member) = metrics(node, |m| {
         (m.membership_config.voter_ids().any(|v| v == id), m.membership_config.get_node(&id).is_some())
     });
     // Only the leader's membership is known to be current. On any other manager, the wait below returns `NotLeader`.
     if is_voter && node.is_leader() {
-        return wait_until_settled(node).await;
+        return Ok(());
     }
     if !is_member && node.is_leader() {
         return Err(MemberError::Refused(format!("Raft ID {id} is not a member; add it as a learner first")));
@@ -225,16 +231,29 @@ async fn wait_until_caught_up(node: &Inner, id: u64) -> Result<(), MemberError> 
         let has_lost_leadership = m.current_leader != Some(m.id);
         has_lost_leadership || matched(m).map(|entry| entry.index) >= target_index
     };
-    let limit = node.timing().catch_up();
-    match wait(node, Instant::now() + limit, done).await {
-        Ok(()) if node.is_leader() => Ok(()),
-        Ok(()) => Err(MemberError::NotLeader(current_leader(node))),
-        Err(MemberError::Unknown) => Err(MemberError::Refused(format!(
-            "Raft ID {id} did not catch up within {} s; check that this manager can reach it",
-            limit.as_secs()
-        ))),
-        Err(error) => Err(error),
+    let begun = Instant::now();
+    loop {
+        match wait(node, Instant::now() + CATCH_UP_CHECK, done).await {
+            Ok(()) if node.is_leader() => return Ok(()),
+            Ok(()) => return Err(MemberError::NotLeader(current_leader(node))),
+            Err(MemberError::Unknown) => check_catch_up(node, id, begun.elapsed())?,
+            Err(error) => return Err(error),
+        }
     }
+}
+
+/// The limit grows once the new member's distance is measured. A silent member does not get that long, because other changes of
+/// members wait for it.
+fn check_catch_up(node: &Inner, id: u64, waited: Duration) -> Result<(), MemberError> {
+    let heard_at = metrics(node, |m| *m.heartbeat.as_ref()?.get(&id)?);
+    let silence = heard_at.map_or(waited, |at| openraft::Instant::elapsed(&at.into_inner()).min(waited));
+    if silence < MAX_SILENCE && waited < node.timing().catch_up() {
+        return Ok(());
+    }
+    Err(MemberError::Refused(format!(
+        "Raft ID {id} did not catch up within {} s; check that this manager can reach it",
+        waited.as_secs()
+    )))
 }
 
 /// Waits until openraft's metrics satisfy `condition`. Returns `Unknown` at the deadline.

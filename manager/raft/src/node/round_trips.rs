@@ -1,6 +1,6 @@
 //! Measures the round trips to the other members, and keeps the timeouts fit for the longest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +18,8 @@ use crate::timing::Timing;
 use crate::wire::{ConnectionPurpose, PeerConnection, PeerConnections, measure_round_trip};
 
 const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
+/// Five minutes.
+const HISTORY_LENGTH: usize = 150;
 /// A busy CPU causes smaller changes.
 const MIN_CHANGE_MS: u64 = 30;
 
@@ -78,21 +80,19 @@ impl RoundTrips {
     }
 
     async fn measure_member(self, id: u64, connection: Arc<PeerConnection>) {
-        let mut known = Duration::ZERO;
+        let mut history = History::default();
         loop {
-            let measured = measure_round_trip(&connection, known).await;
-            known = measured.unwrap_or(known);
-            self.record(id, measured);
+            let known = history.0.back().copied().unwrap_or_default();
+            if let Some(trip) = history.update(measure_round_trip(&connection, known).await) {
+                self.record(id, trip);
+            }
             tokio::time::sleep(MEASURE_INTERVAL).await;
         }
     }
 
-    /// A member that does not respond keeps its last round trip, because it may return at any time.
-    fn record(&self, id: u64, measured: Option<Duration>) {
+    fn record(&self, id: u64, trip: RoundTrip) {
         let mut members = self.members.lock();
-        let Some(trip) = members.get_mut(&id) else { return };
-        let time = measured.or(trip.map(|last| last.time));
-        *trip = time.map(|time| RoundTrip { time, is_current: measured.is_some() });
+        members.entry(id).and_modify(|known| *known = Some(trip));
         self.adapt(&members);
     }
 
@@ -109,6 +109,23 @@ impl RoundTrips {
             .max()
             .unwrap_or_default();
         self.timing.send_replace(self.configured.with_round_trip(longest));
+    }
+}
+
+/// The latest measurements of one member, oldest first.
+#[derive(Default)]
+struct History(VecDeque<Duration>);
+
+impl History {
+    /// A silent member still counts, because it may return at any time. It counts with its shortest round trip: a host is often
+    /// overloaded before it fails.
+    fn update(&mut self, measured: Option<Duration>) -> Option<RoundTrip> {
+        self.0.extend(measured);
+        if self.0.len() > HISTORY_LENGTH {
+            self.0.pop_front();
+        }
+        let time = measured.or(self.0.iter().min().copied())?;
+        Some(RoundTrip { time, is_current: measured.is_some() })
     }
 }
 
@@ -138,14 +155,20 @@ mod tests {
     fn timeouts_follow_the_farthest_member_until_it_leaves() {
         let round_trips = RoundTrips::new(Timing::DEFAULT, Duration::from_millis(90));
         round_trips.members.lock().extend([(2, None), (3, None)]);
-        let record = |id, ms: Option<u64>| {
-            round_trips.record(id, ms.map(Duration::from_millis));
+        let record = |id, ms| {
+            round_trips.record(id, RoundTrip { time: Duration::from_millis(ms), is_current: true });
             round_trips.timing().round_trip_ms
         };
-        assert_eq!([record(2, Some(20)), record(3, Some(250)), record(3, Some(80))], [90, 250, 80]);
-        assert_eq!(record(3, None), 80);
-        assert!(!round_trips.measured()[&3].is_current);
+        assert_eq!([record(2, 20), record(3, 250), record(3, 80)], [90, 250, 80]);
         round_trips.forget(3);
-        assert_eq!(record(3, Some(400)), 20, "a measurement that ends after the removal counts");
+        assert_eq!(record(3, 400), 20, "a measurement that ends after the removal counts");
+    }
+
+    #[test]
+    fn member_that_was_overloaded_before_it_failed_counts_as_near() {
+        let mut history = History::default();
+        let seen = [None, Some(1), Some(2_500), None].map(|ms| history.update(ms.map(Duration::from_millis)));
+        let seen = seen.map(|trip| trip.map(|trip| (trip.time.as_millis(), trip.is_current)));
+        assert_eq!(seen, [None, Some((1, true)), Some((2_500, true)), Some((1, false))]);
     }
 }

@@ -222,17 +222,15 @@ impl RaftNetworkV2<Types> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let ttl = snapshot::deadline(snapshot.snapshot.len(), &self.timing.borrow());
-        let send = snapshot::send(&self.bulk, self.envelope(vote), snapshot);
+        let overdue = snapshot::wait_until_overdue(snapshot.snapshot.len(), &self.timing);
         tokio::select! {
-            result = tokio::time::timeout(ttl, send) => match result {
-                Ok(Ok(response)) => Ok(response),
-                Ok(Err(status)) => Err(rpc_error(&self.bulk, &status).into()),
-                Err(_) => {
-                    let (id, target) = (self.own_id, self.target);
-                    Err(StreamingError::Timeout(Timeout { action: RPCTypes::InstallSnapshot, id, target, timeout: ttl }))
-                }
-            },
+            result = snapshot::send(&self.bulk, self.envelope(vote), snapshot) => {
+                result.map_err(|status| rpc_error(&self.bulk, &status).into())
+            }
+            timeout = overdue => {
+                let action = RPCTypes::InstallSnapshot;
+                Err(StreamingError::Timeout(Timeout { action, id: self.own_id, target: self.target, timeout }))
+            }
             closed = cancel => Err(StreamingError::Closed(closed)),
         }
     }

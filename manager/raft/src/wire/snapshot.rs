@@ -7,6 +7,8 @@ use futures::StreamExt;
 use openraft::raft::SnapshotResponse;
 use serde::{Deserialize, Serialize};
 use swarm_proto::v1::SnapshotChunk;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
 use tonic::{Status, Streaming};
 
 use super::connection::PeerConnection;
@@ -32,9 +34,18 @@ pub struct SnapshotHeader {
     pub bytes: u64,
 }
 
-/// The time limit for a snapshot of this size.
-pub fn deadline(bytes: usize, timing: &Timing) -> Duration {
-    DEADLINE + Duration::from_secs((bytes / MIB) as u64) + timing.transfer_time(bytes)
+/// Returns the time limit for a snapshot of this size, once that has passed. The limit grows when the round trip to a new
+/// member has been measured.
+pub async fn wait_until_overdue(bytes: usize, timing: &watch::Receiver<Timing>) -> Duration {
+    let begun = Instant::now();
+    loop {
+        let limit =
+            DEADLINE + Duration::from_secs((bytes / MIB) as u64) + timing.borrow().transfer_time(bytes);
+        if begun.elapsed() >= limit {
+            return limit;
+        }
+        sleep_until(begun + limit).await;
+    }
 }
 
 pub async fn send(

@@ -12,11 +12,14 @@ use swarm_identity::{Address, Dialler};
 use swarm_model::NodeId;
 use swarm_proto::v1;
 use swarm_proto::v1::recovery_client::RecoveryClient;
+use swarm_raft::Timing;
 use tokio::time::{Instant, timeout_at};
 use tonic::transport::Channel;
 
 /// Time for the first manager to respond. If all managers are down, this one has to start without a response.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(1);
+/// Two connections, with one call each.
+const ROUND_TRIPS: u32 = 8;
 /// Time for the other managers after the first one has responded, because that one may know an old address.
 const GRACE: Duration = Duration::from_millis(200);
 
@@ -27,9 +30,10 @@ pub async fn last_known_address(
     dialler: &Dialler,
     managers: &[String],
     listed: &BTreeSet<NodeId>,
+    timing: Timing,
 ) -> Option<AdvertisedAddress> {
     let mut calls: FuturesUnordered<_> = managers.iter().map(|addr| ask(dialler, addr, listed)).collect();
-    let mut deadline = Instant::now() + ANSWER_DEADLINE;
+    let mut deadline = Instant::now() + timing.plus_round_trips(ANSWER_DEADLINE, ROUND_TRIPS);
     let mut latest: Option<AdvertisedAddress> = None;
     while let Ok(Some(response)) = timeout_at(deadline, calls.next()).await {
         let Some(address) = response else { continue };

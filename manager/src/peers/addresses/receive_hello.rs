@@ -107,7 +107,7 @@ async fn refuse_copy(
         let channel = peers.links.dial(previous_addr, node).await.ok()?;
         MembershipClient::new(channel).greet(greeting(peers)).await.ok()
     };
-    match timeout(COPY_DEADLINE, call).await.ok().flatten() {
+    match timeout(peers.links.deadline(COPY_DEADLINE, 6), call).await.ok().flatten() {
         Some(response) if response.get_ref().life != sender_life => Err(Status::already_exists(format!(
             "another swarmd with the identity of node {node} responds at {previous_addr}, so this one runs on a copy of its files; stop \
              one of them, and run `swarmctl leave --force` on the copy before it joins as a new node"

@@ -58,7 +58,10 @@ pub(super) fn facts(
         }
     });
     // Gossip matters only for nodes that seem to be lost: it shows whether their hosts still run.
-    if !silent.is_empty() || facts.nodes.iter().any(|node| node.state != NodeState::Ready) {
+    if !silent.is_empty()
+        || !facts.managers.away.is_empty()
+        || facts.nodes.iter().any(|node| node.state != NodeState::Ready)
+    {
         let alive = ctx.local_gossip.alive();
         facts.nodes.iter_mut().for_each(|node| node.is_alive = alive.contains(&node.node.id));
     }
@@ -156,7 +159,7 @@ fn manager_facts(
         outdated,
         is_leaderless,
         leader,
-        longest_round_trip: ctx.replica.read(|state| longest_round_trip(ctx, state)),
+        round_trips: ctx.replica.read(|state| own_round_trips(ctx, state)),
     }
 }
 
@@ -165,11 +168,13 @@ fn joint_voters(status: &swarm_raft::Status) -> Vec<BTreeSet<NodeId>> {
     sets.map(|set| voter_nodes(status, set)).collect()
 }
 
-fn longest_round_trip(ctx: &ManagerContext, state: &State) -> Option<ManagerRoundTrip> {
-    let (to, time) = round_trips(&ctx.raft, state).into_iter().max_by_key(|(_, time)| *time)?;
-    let me = state.node(&ctx.me().node)?;
+fn own_round_trips(ctx: &ManagerContext, state: &State) -> Vec<ManagerRoundTrip> {
+    let Some(me) = state.node(&ctx.me().node) else { return Vec::new() };
     let from = NodeRef { id: me.id, hostname: me.hostname.clone() };
-    Some(ManagerRoundTrip { from, to, ms: u64::try_from(time.as_millis()).unwrap_or(u64::MAX) })
+    round_trips(&ctx.raft, state)
+        .into_iter()
+        .map(|(to, time)| ManagerRoundTrip { from: from.clone(), to, time })
+        .collect()
 }
 
 /// A manager with a full disk stores no changes.
