@@ -278,9 +278,9 @@ pub fn remove_pending_node(node: &str) -> String {
     format!("swarmctl node rm --force {node}")
 }
 
-/// The node can be removed only after its demotion, for which `node demote` waits.
+/// A node that has just failed can be removed only once it is Down.
 pub fn remove_manager(node: &str) -> String {
-    format!("swarmctl node demote {node} && swarmctl node rm {node}")
+    format!("swarmctl node demote {node} && sleep 5 && swarmctl node rm {node}")
 }
 
 pub fn promote_nodes(nodes: &[&str]) -> String {

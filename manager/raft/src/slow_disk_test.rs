@@ -54,6 +54,7 @@ async fn follower(disk: &Arc<FakeDisk>, dir: &std::path::Path) -> (Raft, LogHand
     );
     let network = Network {
         own_id: 2,
+        running: watch::channel(()).1,
         timing: watch::channel(Timing::DEFAULT).1,
         connections: PeerConnections::new(Arc::new(Nobody)),
         reports: MemberReports::default(),

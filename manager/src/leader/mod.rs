@@ -152,11 +152,8 @@ impl Rounds {
             let mut client = ctx.peers.links.membership(leader).await.ok()?;
             client.weigh(request).await.ok()
         };
-        let forwarded = tokio::time::timeout(ctx.peers.links.deadline(FORWARD_DEADLINE, 2), call)
-            .await
-            .ok()
-            .flatten()
-            .is_some();
+        let deadline = ctx.peers.links.deadline(FORWARD_DEADLINE, 2);
+        let forwarded = tokio::time::timeout(deadline, call).await.ok().flatten().is_some();
         self.leader_has_reports = forwarded && !reports.is_empty();
     }
 

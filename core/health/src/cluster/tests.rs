@@ -304,7 +304,7 @@ fn nodes_with_one_name_are_named_by_their_ids() {
     assert_eq!(codes(&report), ["node-down", "node-down"], "one of the three is running");
     let fixes: Vec<&str> = report.findings.iter().map(|finding| finding.fix.as_str()).collect();
     assert!(
-        fixes[0].contains(&format!("swarmctl node demote {0} && swarmctl node rm {0}`", id(3))),
+        fixes[0].contains(&format!("swarmctl node demote {0} && sleep 5 && swarmctl node rm {0}`", id(3))),
         "{fixes:?}"
     );
     assert!(fixes[1].ends_with(&format!("`swarmctl node rm {}`", id(5))), "{fixes:?}");

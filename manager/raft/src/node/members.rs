@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
-use openraft::{ChangeMembers, RaftMetrics, ServerState};
+use openraft::{ChangeMembers, Instant as _, RaftMetrics, ServerState};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Inner;
@@ -246,7 +246,7 @@ async fn wait_until_caught_up(node: &Inner, id: u64) -> Result<(), MemberError> 
 /// members wait for it.
 fn check_catch_up(node: &Inner, id: u64, waited: Duration) -> Result<(), MemberError> {
     let heard_at = metrics(node, |m| *m.heartbeat.as_ref()?.get(&id)?);
-    let silence = heard_at.map_or(waited, |at| openraft::Instant::elapsed(&at.into_inner()).min(waited));
+    let silence = heard_at.map_or(waited, |at| at.elapsed().min(waited));
     if silence < MAX_SILENCE && waited < node.timing().catch_up() {
         return Ok(());
     }

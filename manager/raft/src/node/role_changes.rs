@@ -15,10 +15,9 @@ pub type RoleChanges = watch::Receiver<()>;
 type Metrics = WatchReceiverOf<Types, RaftMetrics<Types>>;
 type ServerMetrics = WatchReceiverOf<Types, RaftServerMetrics<Types>>;
 
-pub fn watch(raft: &Raft) -> RoleChanges {
-    let (sender, receiver) = watch::channel(());
+/// `sender` is that of the [`RoleChanges`].
+pub fn run(raft: &Raft, sender: watch::Sender<()>) {
     tokio::spawn(signal(raft.metrics(), raft.server_metrics(), sender));
-    receiver
 }
 
 async fn signal(mut metrics: Metrics, mut server: ServerMetrics, sender: watch::Sender<()>) {

@@ -54,7 +54,9 @@ pub fn start(
         let connections = PeerConnections::new(dial);
         let reports = MemberReports::default();
         let heartbeat_pause = HeartbeatPause::default();
+        let (role_sender, roles) = watch::channel(());
         let network = Network {
+            running: roles.clone(),
             own_id: config.id,
             timing: round_trips.watch_timing(),
             connections: connections.clone(),
@@ -68,7 +70,7 @@ pub fn start(
         let has_entries = log_state.last_log_id.is_some();
         let needs_check = config.awaits_file_check && has_entries;
         let files = FileCheck::new(initial_file_status(&run_evidence, voter_count, needs_check));
-        let roles = role_changes::watch(&raft);
+        role_changes::run(&raft, role_sender);
         let timers = Timers {
             raft: raft.clone(),
             timing: round_trips.watch_timing(),

@@ -176,10 +176,8 @@ where
                 return;
             }
         };
-        unanswered
-            .sent
-            .lock()
-            .push_back(Sent { waiting_since: Instant::now(), bytes: request.payload.len() });
+        let sent = Sent { waiting_since: Instant::now(), bytes: request.payload.len() };
+        unanswered.sent.lock().push_back(sent);
         if sender.send(request).await.is_err() {
             return;
         }

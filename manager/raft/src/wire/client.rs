@@ -36,6 +36,8 @@ use crate::types::{Snapshot, Types, Vote};
 /// Creates a [`Peer`] for each member that openraft wants to talk to.
 pub struct Network {
     pub own_id: u64,
+    /// Closed when Raft has stopped.
+    pub running: watch::Receiver<()>,
     pub timing: watch::Receiver<Timing>,
     pub connections: PeerConnections,
     /// Where the members' responses are noted.
@@ -50,6 +52,7 @@ impl Network {
         Peer {
             own_id: self.own_id,
             target,
+            running: self.running.clone(),
             timing: self.timing.clone(),
             bulk,
             control,
@@ -81,6 +84,7 @@ impl RaftNetworkFactory<Types> for Network {
 pub struct Peer {
     own_id: u64,
     target: u64,
+    running: watch::Receiver<()>,
     timing: watch::Receiver<Timing>,
     /// Carries entries or snapshots. For a heartbeat client it is the control connection.
     bulk: Arc<PeerConnection>,
@@ -144,6 +148,18 @@ pub fn rpc_error(connection: &PeerConnection, status: &Status) -> RPCError<Types
     }
 }
 
+/// Ends a stream of responses when Raft stops. openraft would wait for a silent peer, and keep the log open until then.
+async fn while_running<'s, T: 's>(
+    mut running: watch::Receiver<()>,
+    opening: impl Future<Output = Result<BoxStream<'s, T>, RPCError<Types>>>,
+) -> Result<BoxStream<'s, T>, RPCError<Types>> {
+    let mut stopped = Box::pin(async move { while running.changed().await.is_ok() {} });
+    tokio::select! {
+        responses = opening => Ok(responses?.take_until(stopped).boxed()),
+        () = &mut stopped => Err(RPCError::Network(NetworkError::from_string("Raft has stopped"))),
+    }
+}
+
 fn network_error(status: &Status) -> RPCError<Types> {
     RPCError::Network(NetworkError::from_string(status))
 }
@@ -187,7 +203,7 @@ impl RaftNetworkV2<Types> for Peer {
             timing: self.timing.clone(),
             reports: self.reports.clone(),
         };
-        Box::pin(append_stream::open_stream(route, requests))
+        Box::pin(while_running(self.running.clone(), append_stream::open_stream(route, requests)))
     }
 
     async fn vote(
