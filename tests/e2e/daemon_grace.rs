@@ -69,8 +69,12 @@ mod slow {
                 ensure!(nodes.iter().all(|node| node.status != "Down"), "{nodes:?}");
                 pause(std::time::Duration::from_millis(500));
             }
-            let info = third.ctl("info")?.ok()?;
-            ensure!(info.contains("no path to the leader (h2)") && !info.contains("start it"), "{info}");
+            for host in w.hosts() {
+                let info = host.ctl("info")?.ok()?;
+                ensure!(info.contains("no path to the leader (h2)") && !info.contains("start it"), "{info}");
+                let doctor = host.ctl("doctor")?;
+                ensure!(doctor.stdout.contains("route") && !doctor.stdout.contains("Start "), "{doctor}");
+            }
             ensure_task_stayed(cut_off, leader, &container)
         });
     }

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use std::time::{Duration, Instant};
 use swarm_tests::poll::pause;
 use swarm_tests::regions::RegionLink;
-use swarm_tests::{Host, Setup, World, eventually, scenario, view, wait_until_writable};
+use swarm_tests::{Host, Setup, World, eventually, scenario, view, wait_until_writable, within};
 
 fn term(host: &Host) -> Result<i64> {
     view::number(&host.info()?, "raft_term").context("info names no term")
@@ -55,6 +55,14 @@ fn lose_two(w: &World, name: &str) -> Result<()> {
     w.wait_until_ready(5)
 }
 
+fn names_latency(host: &Host) -> Result<()> {
+    let doctor = host.ctl("doctor")?;
+    ensure!(doctor.stdout.contains("the limit is 400 ms") && !doctor.stdout.contains("Start "), "{doctor}");
+    let nodes = host.ctl("node ls")?;
+    ensure!(nodes.stderr.contains("too far away") && !nodes.stderr.contains("start them"), "{nodes}");
+    Ok(())
+}
+
 mod alone {
     use super::*;
 
@@ -72,13 +80,9 @@ mod alone {
                 watch(w)?;
                 lose_two(w, &format!("at{round_trip_ms}"))?;
             }
-            set_link(w, &link, 700)?;
-            let doctor = w.host(1).ctl("doctor")?;
-            ensure!(
-                doctor.stdout.contains("the limit is 400 ms") && !doctor.stdout.contains("Start "),
-                "{doctor}"
-            );
-            Ok(())
+            // Too slow even for a new connection.
+            link.set(2_500, 0)?;
+            within(Duration::from_secs(90), "doctor names the latency", || names_latency(w.host(1))).map(drop)
         });
     }
 }

@@ -44,6 +44,6 @@ fn is_campaign_of_leader(leader: Vote, candidate: Vote) -> bool {
         && candidate.leader_id.term > leader.leader_id.term
 }
 
-fn hears_leader(metrics: &RaftMetrics<Types>, timing: &Timing) -> bool {
+pub fn hears_leader(metrics: &RaftMetrics<Types>, timing: &Timing) -> bool {
     metrics.last_leader_contact.is_some_and(|at| at.into_inner().elapsed() < timing.heartbeat_overdue())
 }

@@ -37,6 +37,7 @@ use crate::disk_reserve::DiskReserve;
 use crate::disk_space::{largest_file, required_bytes, with_margin};
 use crate::error::{MemberError, ProposeError, ReadError, StartError, WaitError};
 use crate::file_check::FileCheck;
+use crate::leader_lease;
 use crate::log::{LogHandle, RunEvidence};
 use crate::member_reports::MemberReports;
 use crate::node::read_batcher::ReadBatcher;
@@ -275,6 +276,11 @@ impl RaftNode {
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
         (status::role(&metrics), status::leader(&metrics))
+    }
+
+    /// Whether this manager follows a leader whose next heartbeat is not overdue.
+    pub fn hears_leader(&self) -> bool {
+        leader_lease::hears_leader(&self.inner.raft.metrics().borrow_watched(), &self.timing())
     }
 
     /// The state of the disk under the log. Unless it is writable, this manager may reject any change.

@@ -3,8 +3,8 @@
 use super::slow_election;
 use crate::access::{Authorized, FORWARDED};
 use crate::peers::{
-    Leader, Links, NoLeaderReason, explain_missing_leader, leader_now, managers_below_level, survey,
-    wait_for_leader, while_it_leads,
+    Leader, Links, NoLeaderReason, explain_missing_leader, leader_now, managers_below_level, survey, too_far,
+    voter_nodes, wait_for_leader, while_it_leads,
 };
 use crate::replica::StateReplica;
 use futures::future::BoxFuture;
@@ -49,6 +49,12 @@ pub enum ProposeFailed {
          changed, run `swarmctl rejoin --advertise-addr NEW_ADDRESS OTHER_MANAGER` here"
     )]
     WrongAddress,
+    /// Nothing was changed.
+    #[error("this manager has no path to the leader {0}, which the others follow; use another manager")]
+    CutOff(String),
+    /// Nothing was changed.
+    #[error("the cluster has no leader, because the round trip to {0} is too long; run `swarmctl doctor`")]
+    TooFar(String),
     /// Nothing was changed. Names the managers to ask instead.
     #[error("this manager is being demoted, and the others continue without it; use one of them: {0}")]
     Demoted(String),
@@ -79,6 +85,8 @@ impl From<NoLeaderReason> for ProposeFailed {
             NoLeaderReason::NotElected => Self::NoLeader(None),
             NoLeaderReason::Demoted(others) => Self::Demoted(others),
             NoLeaderReason::WrongAddress => Self::WrongAddress,
+            NoLeaderReason::CutOff(leader) => Self::CutOff(leader),
+            NoLeaderReason::TooFar(managers) => Self::TooFar(managers),
         }
     }
 }
@@ -156,7 +164,8 @@ impl Proposer {
         match status.voters.get(&status.id).and_then(|me| me.node.parse().ok()) {
             Some(me) => {
                 let voters: Vec<Member> = status.voters.values().cloned().collect();
-                explain_missing_leader(&self.links, &self.replica, me, &voters).await
+                let too_far = voter_nodes(&status, &too_far(&self.raft));
+                explain_missing_leader(&self.links, &self.replica, me, &voters, &too_far).await
             }
             None => NoLeaderReason::NoAnswer("this manager is not a voter yet".to_owned()),
         }
@@ -345,6 +354,9 @@ pub enum LeaderProposeFailed {
 fn unknown_result(why: NoLeaderReason) -> ProposeFailed {
     match why {
         NoLeaderReason::NoAnswer(missing) => ProposeFailed::Unknown(Some(missing)),
+        NoLeaderReason::CutOff(_) | NoLeaderReason::TooFar(_) => {
+            ProposeFailed::Unknown(Some(ProposeFailed::from(why).to_string()))
+        }
         NoLeaderReason::NotElected | NoLeaderReason::Demoted(_) | NoLeaderReason::WrongAddress => {
             ProposeFailed::Unknown(None)
         }

@@ -167,7 +167,7 @@ impl Rounds {
         let heartbeat = ctx.node_heartbeat();
         let grace_periods = GracePeriods {
             unknown: ctx.peers.links.deadline(heartbeat * UNKNOWN_AFTER, 4),
-            down: heartbeat * DOWN_AFTER,
+            down: ctx.peers.links.deadline(heartbeat * DOWN_AFTER, 8),
             stranded: heartbeat * STRANDED_FOR + ctx.raft.timing().election_delay() * 2,
         };
         let since_election =

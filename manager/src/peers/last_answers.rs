@@ -16,6 +16,8 @@ pub struct LastAnswers {
     answers: Mutex<Option<(Instant, Answers)>>,
     /// The Raft IDs of the managers that respond to the leader. Without a leader: only this manager's own.
     heard: Mutex<BTreeSet<u64>>,
+    /// The Raft IDs of the managers that respond to others, but not to the leader.
+    cut_off: Mutex<BTreeSet<u64>>,
 }
 
 impl LastAnswers {
@@ -29,8 +31,13 @@ impl LastAnswers {
         last.as_ref().filter(|(at, _)| at.elapsed() < MAX_AGE).map(|(_, answers)| answers.clone())
     }
 
-    pub fn note_heard(&self, heard: BTreeSet<u64>) {
+    pub fn note_leader_report(&self, heard: BTreeSet<u64>, cut_off: BTreeSet<u64>) {
         *self.heard.lock() = heard;
+        *self.cut_off.lock() = cut_off;
+    }
+
+    pub fn cut_off(&self) -> BTreeSet<u64> {
+        self.cut_off.lock().clone()
     }
 
     /// Empty until this manager has asked the leader once.

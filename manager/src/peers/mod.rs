@@ -25,7 +25,7 @@ pub use members::{all_managers, managers_below_level, next_leader, stays_manager
 pub use no_answer_reports::{NoAnswerReport, NoAnswerReports};
 pub use no_leader::{NoLeaderReason, explain_missing_leader};
 pub use own_files::{check_files, wait_until_replaceable};
-pub use quorum::{Quorum, describe_quorum, others_have_quorum, round_trips};
+pub use quorum::{Quorum, describe_quorum, others_have_quorum, round_trips, too_far};
 pub use reachability::{
     ManagerReachability, describe_problem, leader_report, quorum, quorum_and_leader, quorum_and_losses,
     reachabilities, reachability_without_survey,

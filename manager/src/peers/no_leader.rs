@@ -1,8 +1,9 @@
 //! Finds out why this manager has no leader, by asking the other managers.
 
-use super::survey::{managers_with_hostnames, survey_all};
+use super::survey::{leader_out_of_reach, managers_with_hostnames, survey_all};
 use crate::peers::Links;
 use crate::replica::StateReplica;
+use std::collections::BTreeSet;
 use swarm_model::{ManagerPeer, NodeId, Role};
 use swarm_raft::Member;
 
@@ -17,6 +18,10 @@ pub enum NoLeaderReason {
     Demoted(String),
     /// The others respond, but cannot reach this manager at its advertised address. So no leader can send to it.
     WrongAddress,
+    /// The others have a leader, but this manager has no path to it. Names that leader.
+    CutOff(String),
+    /// Names the managers that run, but are too far away to respond in time.
+    TooFar(String),
 }
 
 /// Asks the managers why there is no leader.
@@ -25,9 +30,11 @@ pub async fn explain_missing_leader(
     replica: &StateReplica,
     me: NodeId,
     voters: &[Member],
+    too_far: &BTreeSet<NodeId>,
 ) -> NoLeaderReason {
     let managers = describe_managers(replica, voters);
     let answers = survey_all(links, &managers, me).await;
+    let leader = leader_out_of_reach(me, answers.iter().flatten());
     let mut others = Vec::new();
     for ((peer, name), answer) in managers.iter().zip(answers) {
         if peer.node != me {
@@ -35,6 +42,8 @@ pub async fn explain_missing_leader(
                 name: name.clone(),
                 stays: has_manager_role(replica, peer.node),
                 answers: answer.is_some(),
+                leads_others: leader == Some(peer.node),
+                is_too_far: too_far.contains(&peer.node),
                 cannot_reach_this_one: answer.as_ref().is_some_and(|answer| answer.misses_caller),
                 leads_without_this_one: answer.is_some_and(|answer| answer.leads && answer.caller.is_none()),
             });
@@ -74,6 +83,9 @@ struct OtherManager {
     /// The other manager is not being demoted.
     stays: bool,
     answers: bool,
+    /// The other manager does not respond, but a third one follows it.
+    leads_others: bool,
+    is_too_far: bool,
     /// The other manager says so about this manager's advertised address.
     cannot_reach_this_one: bool,
     /// The other manager leads with a majority, and no longer has this manager on record.
@@ -96,9 +108,15 @@ fn no_leader_reason(stays: bool, manager_count: usize, others: &[OtherManager]) 
     if !responding.is_empty() && responding.iter().all(|other| other.cannot_reach_this_one) {
         return NoLeaderReason::WrongAddress;
     }
+    if let Some(leader) = others.iter().find(|other| other.leads_others) {
+        return NoLeaderReason::CutOff(leader.name.clone());
+    }
     let silent = names_where(others, |other| !other.answers);
     if silent.is_empty() {
         return NoLeaderReason::NotElected;
+    }
+    if others.iter().all(|other| other.answers || other.is_too_far) {
+        return NoLeaderReason::TooFar(silent.join(", "));
     }
     NoLeaderReason::NoAnswer(format!(
         "{} of {manager_count} managers are not responding: {}",
@@ -120,9 +138,21 @@ mod tests {
             name: name.to_owned(),
             stays,
             answers,
+            leads_others: false,
+            is_too_far: false,
             cannot_reach_this_one: false,
             leads_without_this_one,
         }
+    }
+
+    #[test]
+    fn manager_that_runs_is_not_reported_as_missing() {
+        let follower = || other("h2", (true, true, false));
+        let silent = || other("h3", (true, false, false));
+        let leads = [follower(), OtherManager { leads_others: true, ..silent() }];
+        assert_eq!(no_leader_reason(true, 3, &leads), NoLeaderReason::CutOff("h3".to_owned()));
+        let far = [follower(), OtherManager { is_too_far: true, ..silent() }];
+        assert_eq!(no_leader_reason(true, 3, &far), NoLeaderReason::TooFar("h3".to_owned()));
     }
 
     /// Regression: a manager that was just demoted reported a lost quorum and advised to force a new cluster.

@@ -1,7 +1,8 @@
 //! Counts managers: how many vote, how many respond, and how many more may be lost.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
-use swarm_health::NodeRef;
+use swarm_health::{NodeRef, is_too_far};
 use swarm_model::{NodeId, majority};
 use swarm_proto::v1;
 use swarm_raft::{RaftNode, Status};
@@ -45,6 +46,12 @@ pub fn round_trips(raft: &RaftNode, state: &State) -> Vec<(NodeRef, Duration)> {
         .collect();
     trips.sort_by(|(one, _), (other, _)| one.hostname.cmp(&other.hostname));
     trips
+}
+
+/// The Raft IDs of the members that run, but are farther away than managers may be.
+pub fn too_far(raft: &RaftNode) -> BTreeSet<u64> {
+    let trips = raft.round_trips().into_iter();
+    trips.filter(|(_, trip)| trip.is_current && is_too_far(trip.time)).map(|(id, _)| id).collect()
 }
 
 /// The quorum for operators, with the round trips and the failover time that follows from them.

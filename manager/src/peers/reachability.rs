@@ -1,7 +1,7 @@
 //! Finds out which managers respond, from the leader's view and by asking them.
 
 use super::last_answers::Answers;
-use crate::peers::{Leader, Peers, Quorum, leader, survey};
+use crate::peers::{Leader, Peers, Quorum, leader, survey, too_far};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use swarm_model::NodeId;
@@ -26,6 +26,8 @@ const OUTDATED: &str = "set back to an earlier state";
 const WRONG_ADDRESS: &str = "no answer at its address";
 /// Shown for a manager that responds to others, but not to the leader.
 const CUT_OFF: &str = "no path to the leader";
+/// Shown for a manager that runs, but cannot respond in time.
+const TOO_FAR: &str = "too far away";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ManagerReachability {
@@ -34,6 +36,7 @@ pub struct ManagerReachability {
     heard: BTreeSet<u64>,
     /// Managers that respond to others, but not to the leader.
     cut_off: BTreeSet<u64>,
+    too_far: BTreeSet<u64>,
     /// Managers that report that they store no changes, and why.
     storage_problems: BTreeMap<u64, Presence>,
     /// Managers that run, but do not respond at their advertised address.
@@ -50,6 +53,7 @@ impl ManagerReachability {
             // Raft itself may not respond on an outdated manager, and on one whose disk hangs.
             Some(problem @ (Presence::Outdated | Presence::DiskHangs)) => *problem,
             Some(problem) if answers => *problem,
+            _ if !answers && self.too_far.contains(&raft_id) => Presence::TooFar,
             _ if self.wrong_address.contains(&raft_id) => Presence::WrongAddress { leads },
             _ if answers => Presence::Answers,
             _ if self.cut_off.contains(&raft_id) => Presence::CutOff,
@@ -77,6 +81,7 @@ impl ManagerReachability {
             | Presence::Outdated
             | Presence::NoAnswer
             | Presence::CutOff
+            | Presence::TooFar
             | Presence::WrongAddress { .. } => Reachability::Unreachable,
         }
     }
@@ -95,6 +100,7 @@ pub fn describe_problem(presence: Presence) -> &'static str {
         Presence::Outdated => OUTDATED,
         Presence::WrongAddress { .. } => WRONG_ADDRESS,
         Presence::CutOff => CUT_OFF,
+        Presence::TooFar => TOO_FAR,
         Presence::Answers | Presence::NoAnswer => "",
     }
 }
@@ -136,6 +142,13 @@ async fn survey_reachability(peers: &Peers, status: &Status) -> ManagerReachabil
     known.heard.extend(answers.iter().filter_map(|(peer, _)| raft_id_of(status, peer.node)));
     // This manager responds, even if a leader has just removed it and no longer hears from it.
     known.heard.insert(status.id);
+    let leader_elsewhere = survey::leader_out_of_reach(me, answers.iter().map(|(_, answer)| answer));
+    if let Some(leader) = leader_elsewhere.filter(|_| !has_quorum).and_then(|node| raft_id_of(status, node)) {
+        known.heard.insert(leader);
+        known.heard.remove(&status.id);
+        known.cut_off.insert(status.id);
+    }
+    known.too_far = too_far(&peers.raft);
     known.storage_problems = storage_problems(peers, status, answers);
     known
 }
@@ -225,7 +238,7 @@ pub async fn quorum(peers: &Peers) -> Quorum {
 pub async fn quorum_and_leader(peers: &Peers) -> (Quorum, u64) {
     let status = peers.raft.status();
     let known = leader_reachability(peers, &status, HEARD_DEADLINE).await;
-    peers.last_answers.note_heard(known.heard.clone());
+    peers.last_answers.note_leader_report(known.heard.clone(), known.cut_off.clone());
     (count_quorum(&status, &known), known.leader_applied)
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use swarm_model::{Epoch, Lineage, LineageRelation, ManagerPeer, Node, NodeId, Role};
 use swarm_proto::v1;
 use swarm_proto::v1::recovery_client::RecoveryClient;
-use swarm_raft::{DiskState, FileStatus};
+use swarm_raft::{DiskState, FileStatus, Status};
 use swarm_state::State;
 use swarm_state::losses::Presence;
 use tokio::time::timeout;
@@ -36,11 +36,31 @@ pub fn own_survey(peers: &Peers) -> v1::SurveyResponse {
         disk_full: peers.raft.disk() != DiskState::Writable,
         outdated: has_outdated_files(peers),
         disk_hangs: peers.raft.disk() == DiskState::Hangs,
+        leader: heard_leader(peers, &status).unwrap_or_default(),
         // These fields describe the caller, so the RPC handler sets them.
         caller: None,
         misses_caller: false,
         caller_log: Vec::new(),
     }
+}
+
+fn heard_leader(peers: &Peers, status: &Status) -> Option<String> {
+    let (_, leader) = status.leader.as_ref()?;
+    (peers.raft.hears_leader() && !peers.other_epochs.lacks_quorum()).then(|| leader.node.clone())
+}
+
+/// The leader that other managers follow, if it has not responded to this one.
+pub fn leader_out_of_reach<'a>(
+    me: NodeId,
+    answers: impl Iterator<Item = &'a v1::SurveyResponse> + Clone,
+) -> Option<NodeId> {
+    let has_responded = |leader: &&String| answers.clone().any(|answer| answer.node == **leader);
+    answers
+        .clone()
+        .map(|answer| &answer.leader)
+        .filter(|leader| !has_responded(leader))
+        .filter_map(|leader| leader.parse().ok())
+        .find(|leader| *leader != me)
 }
 
 /// Whether this manager's files were restored from a disk snapshot.

@@ -83,6 +83,8 @@ impl From<ProposeFailed> for Status {
             ProposeFailed::Refused(reason) => refusal(&reason),
             ProposeFailed::NoLeader(_)
             | ProposeFailed::WrongAddress
+            | ProposeFailed::CutOff(_)
+            | ProposeFailed::TooFar(_)
             | ProposeFailed::Demoted(_)
             | ProposeFailed::Stopped(_) => Self::unavailable(text),
             ProposeFailed::Unknown(_) => Self::deadline_exceeded(text),

@@ -18212,6 +18212,9 @@ pub struct SurveyResponse {
     /// its disk does not answer, so it stores no changes; `disk_full` is set too, for older releases
     #[prost(bool, tag = "16")]
     pub disk_hangs: bool,
+    /// node id of the leader with a quorum that this follower has just heard
+    #[prost(string, tag = "17")]
+    pub leader: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Greeting {

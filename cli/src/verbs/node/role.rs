@@ -7,7 +7,7 @@ use crate::error::{CliError, list_help};
 use crate::render::words::changed;
 use crate::stdio::{ErrorReport, print, print_warnings, say};
 use crate::verbs::poller::Poller;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use swarm_model::Role;
 use swarm_proto::v1;
 
@@ -15,6 +15,8 @@ use swarm_proto::v1;
 const READY_TIMEOUT: Duration = Duration::from_secs(4);
 /// Time for a new manager to copy the state, or for an old one to hand over its images.
 const ROLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Longer than an election.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A node whose record has the new role.
@@ -32,6 +34,8 @@ enum Progress {
     Pending,
     /// The node cannot become a manager before it reconnects.
     NotReady,
+    /// No manager responds anymore, as after the demotion of the only one that the client knows.
+    Unconfirmed,
 }
 
 pub async fn run(target: &Target, args: NodesArgs, role: Role) -> Result<(), CliError> {
@@ -102,6 +106,7 @@ fn has_changed(node: &v1::Node) -> bool {
 /// Waits for the role in `wanted`. `is_own`: the node is the one whose daemon `client` uses, and is being demoted.
 async fn follow(client: &Client, wanted: &v1::Node, is_own: bool, poller: &Poller) -> Progress {
     let mut node = wanted.clone();
+    let mut answered_at = Instant::now();
     loop {
         if let Some(progress) = final_progress(&node, poller.waited()) {
             return progress;
@@ -110,10 +115,11 @@ async fn follow(client: &Client, wanted: &v1::Node, is_own: bool, poller: &Polle
         match get_node(client, &wanted.id).await {
             // Somebody else has changed the role back.
             Ok(now) if now.role != wanted.role => return Progress::Pending,
-            Ok(now) => node = now,
+            Ok(now) => (node, answered_at) = (now, Instant::now()),
             Err(_) if is_own && is_worker(client).await => return Progress::Done,
             // An election, or the demotion of the manager in use.
-            Err(_) => drop(client.fail_over().await),
+            Err(_) if client.fail_over().await || answered_at.elapsed() < SILENCE_TIMEOUT => {}
+            Err(_) => return Progress::Unconfirmed,
         }
     }
 }
@@ -146,14 +152,20 @@ fn report(Change { shown, was_done, .. }: &Change, role: Role, progress: Progres
             say(&format!("warning: node \"{shown}\" is not ready; it becomes a manager when it reconnects"));
         }
         Progress::Pending => say(&format!(
-            "warning: the role of node \"{shown}\" has not changed yet; the cluster keeps trying, and `swarmctl node ls` shows the result"
+            "warning: the role of node \"{shown}\" has not changed yet; the cluster keeps trying, and `swarmctl doctor` shows problems"
         )),
+        Progress::Unconfirmed => {
+            say("warning: the manager no longer responds; check `swarmctl node ls` on another one")
+        }
     }
     print(&match (role, progress) {
         (Role::Manager, Progress::Done) if *was_done => format!("Node {shown} is already a manager.\n"),
         (Role::Worker, Progress::Done) if *was_done => format!("Node {shown} is already a worker.\n"),
         (Role::Manager, Progress::Done) => format!("Node {shown} promoted to a manager in the swarm.\n"),
         (Role::Worker, Progress::Done) => format!("Manager {shown} demoted in the swarm.\n"),
+        (_, Progress::Unconfirmed) => {
+            format!("The new role of node {shown} was accepted, but could not be confirmed.\n")
+        }
         (Role::Manager, _) => format!("The promotion of node {shown} is still pending.\n"),
         (Role::Worker, _) => format!("The demotion of manager {shown} is still pending.\n"),
     })

@@ -84,6 +84,9 @@ impl ClusterFacts {
     /// The node runs, but its manager does not answer.
     pub(super) fn silent_manager(&self, node: &NodeFacts) -> Finding {
         let host = self.name(&node.node);
+        if self.managers.cut_off.contains(&node.node.id) {
+            return self.cut_off_manager(node);
+        }
         let open_port = format!(
             "Allow TCP port 2377 on {host} from the other managers. If its address has changed, run there, with its new address and the \
              address of another manager: `{}`",
@@ -95,6 +98,16 @@ impl ClusterFacts {
             ),
             breaks: self.tolerated_losses(),
             fix: self.managers.latency_fix().unwrap_or(open_port),
+            ..Finding::on(&node.node, SILENT_MANAGER, Severity::Risk)
+        }
+    }
+
+    fn cut_off_manager(&self, node: &NodeFacts) -> Finding {
+        let host = self.name(&node.node);
+        Finding {
+            what: format!("The manager on {host} runs, but has no path to the leader."),
+            breaks: self.tolerated_losses(),
+            fix: format!("Check the route and TCP port 2377 between {host} and the leader."),
             ..Finding::on(&node.node, SILENT_MANAGER, Severity::Risk)
         }
     }
@@ -164,6 +177,19 @@ impl ClusterFacts {
             self.reconnect_managers(away)
         };
         Some(quorum_lost(&why.join(", and "), &fix))
+    }
+
+    /// For this manager, that is the same as a lost quorum.
+    pub(super) fn no_path_to(&self, leader: NodeId) -> Finding {
+        let known = self.nodes.iter().find(|node| node.node.id == leader);
+        let leader = known.map_or_else(|| leader.to_string(), |node| self.name(&node.node));
+        Finding {
+            what: format!("This manager has no path to the leader {leader}, which the others follow."),
+            breaks: "Changes work only through the other managers. Running containers are not affected."
+                .into(),
+            fix: format!("Check the route and TCP port 2377 between this host and {leader}."),
+            ..Finding::new(QUORUM_LOST, Severity::Broken)
+        }
     }
 
     /// Advises to start only the managers that do not run.

@@ -1,4 +1,4 @@
-//! The findings about Raft itself: managers that are too far apart, and a change of managers that is half done.
+//! The findings about Raft itself: managers that are too far apart, and changes of managers that do not finish.
 
 use super::{ManagerFacts, NodeFacts};
 use crate::{Finding, NodeRef, Severity};
@@ -21,18 +21,24 @@ pub struct ManagerRoundTrip {
     pub time: Duration,
 }
 
+pub fn is_too_far(round_trip: Duration) -> bool {
+    round_trip > MAX_ROUND_TRIP + TOLERANCE
+}
+
 impl ManagerFacts {
     fn too_far(&self) -> impl Iterator<Item = &ManagerRoundTrip> {
-        self.round_trips.iter().filter(|trip| trip.time > MAX_ROUND_TRIP + TOLERANCE)
+        self.round_trips.iter().filter(|trip| is_too_far(trip.time))
     }
 
     fn farthest(&self) -> Option<&ManagerRoundTrip> {
         self.too_far().max_by_key(|trip| trip.time)
     }
 
-    /// Gossip may give up on a node that is too far away, although its manager responds.
+    /// Gossip may give up on a manager that is too far away, or has no path to this one.
     pub(super) fn is_running(&self, node: &NodeFacts) -> bool {
-        node.is_alive || self.too_far().any(|trip| trip.to.id == node.node.id)
+        node.is_alive
+            || self.cut_off.contains(&node.node.id)
+            || self.too_far().any(|trip| trip.to.id == node.node.id)
     }
 
     pub(super) fn high_latency(&self) -> Option<Finding> {
@@ -66,7 +72,19 @@ pub(super) fn half_done_change(tolerated_losses: &str) -> Finding {
     Finding {
         what: "A promotion or demotion of a manager was interrupted.".into(),
         breaks: format!("Each change needs a majority of both the old and the new managers. {tolerated_losses}"),
-        fix: "Upgrade swarmd on the leader, or restart it so that an upgraded manager leads. That completes the change.".into(),
+        fix: "Upgrade swarmd on the leader, or restart it so that an upgraded manager leads. That completes the change. The quorum may need the leader until it is back.".into(),
         ..Finding::new("manager-change-interrupted", Severity::Risk)
+    }
+}
+
+pub(super) fn pending_promotion(node: &NodeRef) -> Finding {
+    let host = &node.hostname;
+    Finding {
+        what: format!("{host} was promoted, but has no vote yet."),
+        breaks: "It does not count toward the quorum.".into(),
+        fix: format!(
+            "Allow TCP port 2377 on {host} from the other managers. If that is open, wait: copying a large state over a slow link takes minutes."
+        ),
+        ..Finding::on(node, "promotion-pending", Severity::Risk)
     }
 }

@@ -21,8 +21,8 @@ use alloc::vec::Vec;
 pub use backups::{BackupFacts, unprotected_note};
 use findings::{legacy_finding, no_leader, shared_name, without_session};
 pub use jobs::{JOB_FAILED, JobProblem};
-pub use managers::ManagerRoundTrip;
-use managers::half_done_change;
+pub use managers::{ManagerRoundTrip, is_too_far};
+use managers::{half_done_change, pending_promotion};
 pub use releases::ReleaseFacts;
 pub use services::{
     SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble, service_down,
@@ -42,6 +42,8 @@ const NO_SESSION: &str = "no-session";
 pub const LASTS_MS: u64 = 5_000;
 /// How long an admitted node may take to connect. Normally it takes seconds.
 const PENDING_MS: u64 = 60_000;
+/// How long a promotion may take. `swarmctl node promote` waits a little longer, and then points to `doctor`.
+const PROMOTION_MS: u64 = 25_000;
 /// How long a root CA rotation may take. Nodes that run renew their certificates within a minute or two.
 const ROTATION_MS: u64 = 10 * 60_000;
 /// A root CA that expires within this time should be replaced.
@@ -108,6 +110,8 @@ pub struct NodeFacts {
     pub since_ms: u64,
     pub endpoints: usize,
     pub is_manager: bool,
+    /// The node is ready and was promoted, but is no voter yet.
+    pub awaits_vote: bool,
     pub may_have_backups: bool,
     /// Gossip still reaches the node, so its host and its swarmd are running.
     pub is_alive: bool,
@@ -124,6 +128,10 @@ pub struct ManagerFacts {
     pub joint_voters: Vec<BTreeSet<NodeId>>,
     /// Voters that do not answer.
     pub away: BTreeSet<NodeId>,
+    /// Those in `away` that answer other managers, but not the leader.
+    pub cut_off: BTreeSet<NodeId>,
+    /// The leader that the other managers follow, if this one has no path to it.
+    pub leader_out_of_reach: Option<NodeId>,
     /// Voters that answer, but whose disks are full. They report that themselves.
     pub full: BTreeSet<NodeId>,
     /// Voters that answer, but store no changes because their disks do not answer.
@@ -183,6 +191,7 @@ pub struct ClusterCheck {
     missing_since_ms: BTreeMap<NodeId, u64>,
     leaderless_since_ms: Option<u64>,
     joint_since_ms: Option<u64>,
+    promoted_since_ms: BTreeMap<NodeId, u64>,
     last: Vec<Finding>,
 }
 
@@ -210,7 +219,11 @@ impl ClusterCheck {
             self.leaderless_since_ms.is_some_and(|since| has_silent_node || has_lasted(since));
 
         let mut report = ClusterReport::default();
-        report.add_missing(facts, &lost, answers);
+        match facts.managers.leader_out_of_reach {
+            // Nothing else is reported about nodes, because this manager's records are out of date.
+            Some(leader) => report.findings.push(facts.no_path_to(leader)),
+            None => report.add_missing(facts, &lost, answers),
+        }
         if is_leaderless && !report.findings.iter().any(|finding| finding.code == QUORUM_LOST) {
             report.findings.push(no_leader(&facts.managers));
         }
@@ -218,6 +231,14 @@ impl ClusterCheck {
             report.findings.push(half_done_change(&facts.tolerated_losses()));
         }
         report.findings.extend(facts.managers.high_latency());
+        let is_overdue = |node: &&NodeFacts| {
+            self.promoted_since_ms
+                .get(&node.node.id)
+                .is_some_and(|since| facts.now_ms >= since + PROMOTION_MS)
+        };
+        report
+            .findings
+            .extend(facts.nodes.iter().filter(is_overdue).map(|node| pending_promotion(&node.node)));
         report.findings.extend(facts.nodes.iter().filter_map(|node| facts.pending(node)));
         report.findings.extend(facts.nodes.iter().filter_map(legacy_finding));
         report.findings.extend(facts.rotation(&report.dead));
@@ -249,6 +270,9 @@ impl ClusterCheck {
         for node in &missing {
             self.missing_since_ms.entry(*node).or_insert(facts.now_ms);
         }
+        let promoted = facts.nodes.iter().filter(|node| node.awaits_vote).map(|node| node.node.id);
+        let promoted_since = |id| (id, self.promoted_since_ms.get(&id).copied().unwrap_or(facts.now_ms));
+        self.promoted_since_ms = promoted.map(promoted_since).collect();
         let since = |earlier: Option<u64>, holds: bool| holds.then_some(earlier.unwrap_or(facts.now_ms));
         self.leaderless_since_ms = since(self.leaderless_since_ms, facts.managers.is_leaderless);
         self.joint_since_ms = since(self.joint_since_ms, !facts.managers.joint_voters.is_empty());

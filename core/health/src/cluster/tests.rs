@@ -17,6 +17,7 @@ fn node(number: u8, state: NodeState) -> NodeFacts {
         since_ms: 1,
         endpoints: 2,
         is_manager: number <= 3,
+        awaits_vote: false,
         may_have_backups: false,
         is_alive: false,
         has_old_certificate: false,
@@ -128,6 +129,37 @@ fn only_managers_that_are_down_are_to_be_started() {
     assert!(fix(&[2, 3], &[2]).starts_with("Start h3, or"));
     assert!(fix(&[2, 3], &[2, 3]).starts_with("These hosts are up."));
     assert!(fix(&[3], &[3]).starts_with("Allow TCP port 2377 on h3"));
+}
+
+#[test]
+fn both_ends_of_a_broken_path_to_the_leader_name_it() {
+    let mut on_leader = cluster();
+    on_leader.managers.away.insert(id(3));
+    on_leader.managers.cut_off.insert(id(3));
+    let mut on_h3 = cluster();
+    on_h3.managers = ManagerFacts { is_leaderless: true, leader_out_of_reach: Some(id(1)), ..on_h3.managers };
+    for (facts, other) in [(on_leader, 3), (on_h3, 1)] {
+        let report = ClusterCheck::default().check(&facts, &silent(&[other]));
+        let [finding] = &report.findings[..] else { panic!("{report:?}") };
+        assert!(
+            finding.fix.starts_with("Check the route") && finding.what.contains(&format!("h{other}")),
+            "{finding:?}"
+        );
+        assert!(report.dead.is_empty());
+    }
+}
+
+#[test]
+fn promotion_is_reported_only_when_it_takes_long() {
+    let mut check = ClusterCheck::default();
+    let counts = [(true, 0), (true, PROMOTION_MS - 1), (true, PROMOTION_MS), (false, PROMOTION_MS + 1)].map(
+        |(awaits, ms)| {
+            let mut facts = ClusterFacts { now_ms: NOW_MS + ms, ..cluster() };
+            facts.nodes[3].awaits_vote = awaits;
+            check.check(&facts, &Answers::default()).findings.len()
+        },
+    );
+    assert_eq!(counts, [0, 0, 1, 0]);
 }
 
 #[test]

@@ -22,6 +22,8 @@ pub enum Presence {
     NoAnswer,
     /// It responds to other managers, but not to the leader.
     CutOff,
+    /// It runs, but the round trip is too long for it to respond in time.
+    TooFar,
     /// It contacts the other managers but does not respond at its address. If it is the leader, it still takes part in decisions.
     WrongAddress {
         leads: bool,

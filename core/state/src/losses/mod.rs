@@ -34,6 +34,8 @@ pub struct Losses {
     pub unreachable: Vec<String>,
     /// Voters that respond to other managers, but not to the leader.
     pub cut_off: Vec<String>,
+    /// Voters that run, but are too far away to respond in time.
+    pub too_far: Vec<String>,
     /// Voters that run but cannot be reached at their address. The leader still takes part in decisions; the others are also in
     /// `unreachable`.
     pub wrong_address: Vec<String>,
@@ -94,6 +96,7 @@ pub fn find_losses(participants: &[Participant<'_>]) -> Losses {
     Losses {
         voters: voters.len(),
         spare: taking_part.checked_sub(majority(voters.len())),
+        too_far: hosts_with(&voters, |presence| presence == Presence::TooFar),
         cut_off: hosts_with(&voters, |presence| presence == Presence::CutOff),
         unreachable: hosts_with(&voters, |presence| {
             matches!(presence, Presence::NoAnswer | Presence::WrongAddress { leads: false })

@@ -14,6 +14,7 @@ impl Losses {
         let mut warnings = Vec::new();
         warnings.extend(self.unreachable_managers());
         warnings.extend(self.cut_off_managers());
+        warnings.extend(self.distant_managers());
         warnings.extend(self.wrong_addresses());
         warnings.extend(self.full_disks());
         warnings.extend(self.hanging_disks());
@@ -61,6 +62,20 @@ impl Losses {
             "{} {verb} no path to the leader ({}): {}; check the route and TCP port 2377 between them",
             self.count_of_voters(&self.cut_off),
             self.cut_off.join(", "),
+            self.tolerated_losses()
+        ))
+    }
+
+    fn distant_managers(&self) -> Option<String> {
+        let verb = match self.too_far.len() {
+            0 => return None,
+            1 => "runs, but is",
+            _ => "run, but are",
+        };
+        Some(format!(
+            "{} {verb} too far away to respond in time ({}): {}; `swarmctl doctor` shows the round trip",
+            self.count_of_voters(&self.too_far),
+            self.too_far.join(", "),
             self.tolerated_losses()
         ))
     }

@@ -2,6 +2,7 @@
 //!
 //! Connecting runs in its own task, and continues when the call that started it is dropped. The next call uses the result.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -66,6 +67,10 @@ impl PeerConnection {
             state.member = member.clone();
             state.reset();
         }
+    }
+
+    pub fn addr(&self) -> SocketAddr {
+        self.state.lock().member.addr
     }
 
     /// Returns a client over the current connection or a new one. Can be dropped while waiting.

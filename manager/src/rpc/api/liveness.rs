@@ -99,8 +99,9 @@ impl<'a> LivenessView<'a> {
 
     fn manager_answers(&self, state: &State, manager: NodeId) -> bool {
         let raft_id = state.node(&manager).and_then(|node| Some(node.manager.as_ref()?.raft_id));
-        raft_id
-            .is_some_and(|id| !matches!(self.reachable.presence(id), Presence::NoAnswer | Presence::CutOff))
+        raft_id.is_some_and(|id| {
+            !matches!(self.reachable.presence(id), Presence::NoAnswer | Presence::CutOff | Presence::TooFar)
+        })
     }
 }
 

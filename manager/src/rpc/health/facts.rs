@@ -11,7 +11,7 @@ use swarm_health::{
     AddressShortage, Answers, ClusterFacts, ClusterFinding, Finding, ManagerFacts, ManagerRoundTrip,
     NodeFacts, NodeRef, QUESTIONS_LEVEL, SharedName, two_managers,
 };
-use swarm_model::{DnsName, Node, NodeId, NodeState};
+use swarm_model::{DnsName, Node, NodeId, NodeState, Role};
 use swarm_os::now_ms;
 use swarm_state::State;
 use swarm_state::losses::Presence;
@@ -34,7 +34,10 @@ pub(super) fn facts(
             let has_known_problem = [away, full, hanging, outdated, &not_renewed, silent]
                 .iter()
                 .any(|nodes| nodes.contains(&node.id));
-            node.status.state != NodeState::Ready || has_problem_message || has_known_problem
+            node.status.state != NodeState::Ready
+                || has_problem_message
+                || has_known_problem
+                || awaits_vote(node)
         };
         let facts_of = |node| node_facts(state, node, &not_renewed);
         let cluster = state.cluster();
@@ -82,6 +85,10 @@ fn full_network(state: &State, name: &DnsName) -> Option<(String, String)> {
     Some((network.name().to_string(), subnets.join(" and ")))
 }
 
+fn awaits_vote(node: &Node) -> bool {
+    node.role == Role::Manager && node.status.state == NodeState::Ready && !node.votes()
+}
+
 fn node_facts(state: &State, node: &Node, not_renewed: &BTreeSet<NodeId>) -> NodeFacts {
     let is_old_release = node.features < QUESTIONS_LEVEL;
     NodeFacts {
@@ -90,6 +97,7 @@ fn node_facts(state: &State, node: &Node, not_renewed: &BTreeSet<NodeId>) -> Nod
         since_ms: node.status.since_ms,
         endpoints: state.endpoints_of(&node.id).count(),
         is_manager: node.votes(),
+        awaits_vote: awaits_vote(node),
         may_have_backups: state.backup_settings().repository.is_some()
             && state.volumes().any(|volume| volume.node == node.id),
         is_alive: false,
@@ -154,6 +162,12 @@ fn manager_facts(
         voters: status.voters.len(),
         joint_voters: joint_voters(&status),
         away,
+        cut_off: voter_nodes(&status, &ctx.peers.last_answers.cut_off()),
+        leader_out_of_reach: survey::leader_out_of_reach(
+            ctx.me().node,
+            surveys.iter().map(|(_, answer)| answer),
+        )
+        .filter(|_| is_leaderless),
         full,
         hanging,
         outdated,
