@@ -92,15 +92,18 @@ pub async fn watch_terms(
         let answer = caller
             .control(LIMIT, |mut api| async move { api.get_cluster(v1::GetClusterRequest {}).await })
             .await;
+        let quorum = match answer {
+            CallOutcome::Answer(cluster) => cluster.quorum,
+            CallOutcome::Refused(_) | CallOutcome::NotAccepted | CallOutcome::Unknown => None,
+        };
+        if let Some(host) = quorum.as_ref().and_then(|quorum| nodes.get(&quorum.leader)) {
+            leader.store(*host, Ordering::Relaxed);
+        }
         if workload.is_demoted(caller.host) {
             terms.lock().forget(caller.host);
-        } else if let CallOutcome::Answer(v1::GetClusterResponse { quorum: Some(quorum), .. }) = answer {
-            if let Some(problem) = terms.lock().add_report(caller.host, &quorum) {
-                workload.recorder.add_problem(problem);
-            }
-            if let Some(host) = nodes.get(&quorum.leader) {
-                leader.store(*host, Ordering::Relaxed);
-            }
+        } else if let Some(problem) = quorum.and_then(|quorum| terms.lock().add_report(caller.host, &quorum))
+        {
+            workload.recorder.add_problem(problem);
         }
         sleep(ASK_EVERY).await;
     }
