@@ -92,16 +92,20 @@ fn old_messages_do_not_affect_a_restarted_member() {
 /// Managers act when two members have found out by their own probes that a node is dead.
 #[test]
 fn two_members_notice_a_death_by_their_own_probes() {
-    for (members, most_ms) in [(3, 5_000), (50, 8_000)] {
+    // Among many members, probes reach one at random, about once a second. Two take over 8 s in one run of a hundred.
+    for (members, most_ms) in [(3, 5_000), (50, 15_000)] {
+        let mut times_ms = Vec::new();
         for seed in seeds() {
             let mut world = World::new(members, Settings::default(), seed);
             world.run_for(5_000);
             world.kill(1);
             let took = world.run_until(most_ms, |world| world.members[1].missed_by.len() >= 2);
             println!("{members} members: two have noticed the death after {took:?} ms");
-            assert!(took.is_some(), "seed {seed}");
+            times_ms.push(took.unwrap_or_else(|| panic!("seed {seed}")));
             assert!(world.members.iter().enumerate().all(|(m, of)| m == 1 || of.missed_by.is_empty()));
         }
+        times_ms.sort_unstable();
+        assert!(times_ms[times_ms.len() / 2] <= 3_000, "the median is too long: {times_ms:?}");
     }
 }
 
