@@ -53,28 +53,18 @@ impl Losses {
     }
 
     fn cut_off_managers(&self) -> Option<String> {
-        let verb = match self.cut_off.len() {
-            0 => return None,
-            1 => "runs, but has",
-            _ => "run, but have",
-        };
+        let subject = self.voters_that(&self.cut_off, "runs, but has", "run, but have")?;
         Some(format!(
-            "{} {verb} no path to the leader ({}): {}; check the route and TCP port 2377 between them",
-            self.count_of_voters(&self.cut_off),
+            "{subject} no path to the leader ({}): {}; check the route and TCP port 2377 between them",
             self.cut_off.join(", "),
             self.tolerated_losses()
         ))
     }
 
     fn distant_managers(&self) -> Option<String> {
-        let verb = match self.too_far.len() {
-            0 => return None,
-            1 => "runs, but is",
-            _ => "run, but are",
-        };
+        let subject = self.voters_that(&self.too_far, "runs, but is", "run, but are")?;
         Some(format!(
-            "{} {verb} too far away to respond in time ({}): {}; `swarmctl doctor` shows the round trip",
-            self.count_of_voters(&self.too_far),
+            "{subject} too far away to respond in time ({}): {}; `swarmctl doctor` shows the round trip",
             self.too_far.join(", "),
             self.tolerated_losses()
         ))
@@ -112,14 +102,10 @@ impl Losses {
     }
 
     fn hanging_disks(&self) -> Option<String> {
-        let has = match self.disk_hangs.len() {
-            0 => return None,
-            1 => "has an unresponsive disk",
-            _ => "have unresponsive disks",
-        };
-        let subject = self.count_of_voters(&self.disk_hangs);
+        let subject =
+            self.voters_that(&self.disk_hangs, "has an unresponsive disk", "have unresponsive disks")?;
         Some(format!(
-            "{subject} {has} ({}) and cannot store changes: {}; see `dmesg` there",
+            "{subject} ({}) and cannot store changes: {}; see `dmesg` there",
             self.disk_hangs.join(", "),
             self.tolerated_losses()
         ))
@@ -127,18 +113,19 @@ impl Losses {
 
     /// Such a manager joins Raft again by itself as soon as the others have a quorum.
     fn outdated_managers(&self) -> Option<String> {
-        let has = match self.outdated.len() {
-            0 => return None,
-            1 => "has",
-            _ => "have",
-        };
-        let subject = self.count_of_voters(&self.outdated);
+        let subject = self.voters_that(&self.outdated, "has", "have")?;
         Some(format!(
-            "{subject} {has} been restored to an earlier state ({}) and cannot vote until the others have a quorum \
+            "{subject} been restored to an earlier state ({}) and cannot vote until the others have a quorum \
              without it: {}",
             self.outdated.join(", "),
             self.tolerated_losses()
         ))
+    }
+
+    /// Counts the hosts and adds the verb that agrees, as in `2 of 5 managers have`. `None` if there are no hosts.
+    fn voters_that(&self, hosts: &[String], singular: &str, plural: &str) -> Option<String> {
+        let verb = if hosts.len() == 1 { singular } else { plural };
+        (!hosts.is_empty()).then(|| format!("{} {verb}", self.count_of_voters(hosts)))
     }
 
     fn count_of_voters(&self, hosts: &[String]) -> String {
