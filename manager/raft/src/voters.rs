@@ -34,6 +34,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn quorum_survives_the_loss_of_a_minority() {
+        let survives = |voters, present| VoterSets::from_iter(1..=voters).spare(|id| id <= present);
+        assert_eq!([survives(1, 1), survives(2, 2), survives(3, 3), survives(5, 5)], [0, 0, 1, 2].map(Some));
+        assert_eq!([survives(3, 2), survives(3, 1), survives(5, 4)], [Some(0), None, Some(1)]);
+    }
+
+    #[test]
     fn half_done_promotion_still_needs_both_old_voters() {
         let joint = VoterSets(vec![[1, 2].into(), [1, 2, 3].into()]);
         assert_eq!([0, 2, 3].map(|lost| joint.spare(|id| id != lost)), [Some(0), None, Some(0)]);
