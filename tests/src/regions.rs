@@ -7,7 +7,7 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 
-/// Its processes end with the world.
+/// The link's processes run in the wire's namespaces, so they exit when the world is removed.
 pub struct RegionLink {
     console: PathBuf,
 }
