@@ -2,15 +2,16 @@
 //!
 //! A daemon can die between the plan that places a task and the assignment that tells of it. `absent` comes too late for that task.
 
-use crate::absent::{is_likely_dependency, wait_for_service};
-use crate::grace::is_closed_off;
-use crate::lost::{is_daemon_away, is_task_lost};
-use crate::obstacle::Blocked;
+use crate::obstacle::{Blocked, Prospect, WaitCause};
+use crate::presence::{Presence, is_task_lost};
 use crate::slots::running;
 use alloc::collections::BTreeSet;
+use alloc::format;
 use alloc::vec::Vec;
 use core::time::Duration;
-use swarm_model::{CRASH_GRACE_LEVEL, Node, NodeId, NodeState, Service, Task};
+use swarm_model::{
+    CRASH_GRACE_LEVEL, DnsName, Node, NodeId, NodeState, Service, StoredSpec, Task, stack_name,
+};
 use swarm_state::State;
 
 /// A daemon may have died this long before its node got its current state.
@@ -71,7 +72,7 @@ fn on_other_nodes<'a>(
     let nodes =
         ids.into_iter().filter_map(|id| state.node(&id)).filter(|node| node.features >= CRASH_GRACE_LEVEL);
     // Callers that have a choice avoid a node once its grace has begun.
-    let called = nodes.filter(move |node| is_only_node || !is_daemon_away(node));
+    let called = nodes.filter(move |node| is_only_node || !Presence::of(state, node, now_ms).lacks_daemon());
     called.filter_map(move |node| unless_lost(state, service, node, now_ms))
 }
 
@@ -82,7 +83,7 @@ fn unless_lost<'a>(
     now_ms: u64,
 ) -> Option<Dependency<'a>> {
     let manager = match node.status.state {
-        _ if is_closed_off(state, node, now_ms) => None,
+        _ if Presence::of(state, node, now_ms).is_closed_off() => None,
         NodeState::Ready => Some(state.session(&node.id)?.manager),
         _ => return None,
     };
@@ -99,4 +100,25 @@ fn may_be_unaware(state: &State, dependency: &Dependency<'_>, created_ms: u64, n
         }
         _ => status.since_ms.saturating_sub(created_ms) < UNNOTICED_MS,
     }
+}
+
+/// True if the caller's container names the other, as in `DATABASE_URL=postgres://db/shop`, or if the name may be where the planner
+/// cannot read it: in a secret or config, or in the code of the same stack. A needless wait costs less than failed requests.
+pub fn is_likely_dependency(caller: &StoredSpec, other: &StoredSpec) -> bool {
+    let aliases = other.networks.iter().flat_map(|network| &network.aliases);
+    let is_separator = |c: char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '_');
+    let is_named = |name: &DnsName| {
+        caller.template.split(is_separator).any(|word| word.eq_ignore_ascii_case(name.as_str()))
+    };
+    !caller.files.is_empty()
+        || stack_name(&caller.labels) == stack_name(&other.labels)
+        || aliases.chain([&other.name]).any(is_named)
+}
+
+pub fn wait_for_service(service: &Service, node: &Node) -> Blocked {
+    let reason = format!(
+        "waiting for swarmd on {} to return: new tasks could not reach \"{}\" there; start swarmd, or remove the node",
+        node.hostname, service.spec.name
+    );
+    Blocked::new(WaitCause::Daemon, Prospect::Soon, reason)
 }

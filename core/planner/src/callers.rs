@@ -1,8 +1,7 @@
 //! Finds the absent nodes that still send connections to a task, because they have not learned that it stops.
 
-use crate::grace::is_closed_off;
-use crate::lost::{is_in_grace, is_node_lost, is_task_lost};
 use crate::obstacle::{Blocked, Prospect, WaitCause};
+use crate::presence::{Presence, is_task_lost};
 use crate::slots::running;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -33,7 +32,8 @@ impl<'a> Callers<'a> {
 /// True if a node that is expected back still sends connections to one of these stopping tasks.
 pub fn has_absent_caller(state: &State, tasks: &[TaskId], now_ms: u64) -> bool {
     let mut tasks = tasks.iter().filter_map(|id| state.task(id));
-    let callers = Callers::find(state, tasks.clone(), |node| is_in_grace(node, now_ms));
+    let callers =
+        Callers::find(state, tasks.clone(), |node| Presence::of(state, node, now_ms).awaits_daemon());
     tasks.any(|task| callers.of(state, task).is_some())
 }
 
@@ -62,7 +62,8 @@ fn informed_until(node: &Node) -> u64 {
 
 /// With a drain, the operator says that the cluster may continue without the node.
 pub fn is_awaited(state: &State, node: &Node, now_ms: u64) -> bool {
-    is_closed_off(state, node, now_ms) && !(node.is_drained() && is_node_lost(node, now_ms))
+    let presence = Presence::of(state, node, now_ms);
+    presence.is_closed_off() && !(presence.is_lost() && node.is_drained())
 }
 
 /// A drain is suggested only once the node's replicas have left. It would stop those that cannot, such as a database.

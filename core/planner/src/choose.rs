@@ -6,8 +6,8 @@
 use crate::anonymous::{self, AnonymousHome};
 use crate::classify::MANY_FAILURES;
 use crate::load::Loads;
-use crate::lost::is_node_lost;
 use crate::obstacle::{Blocked, Obstacle, mismatch, unavailability};
+use crate::presence::Presence;
 use crate::slots::ServiceView;
 use crate::volumes;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -231,7 +231,9 @@ impl<'v, 'a> Candidates<'v, 'a> {
 
     fn unavailability(&self, node: &Node) -> Option<Obstacle> {
         match unavailability(node)? {
-            Obstacle::State(NodeState::Down) if !is_node_lost(node, self.view.now_ms) => {
+            Obstacle::State(_)
+                if Presence::of(self.view.state, node, self.view.now_ms) == Presence::InGrace =>
+            {
                 Some(Obstacle::Restarting)
             }
             obstacle => Some(obstacle),

@@ -1,6 +1,6 @@
 //! Sorts the tasks of a slot into named sets. Each task is checked against the spec that it was made from, never against a newer one.
 
-use crate::absent::is_stranded;
+use crate::lost::is_stranded;
 use crate::obstacle::mismatch;
 use crate::slots::{ServiceView, SlotView};
 use crate::volumes;

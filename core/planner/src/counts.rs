@@ -1,6 +1,6 @@
 //! Counts the tasks and slots of a service, for lists and findings.
 
-use crate::lost::is_task_lost;
+use crate::presence::is_task_lost;
 use crate::slots::{ServiceView, running};
 use alloc::collections::BTreeSet;
 use swarm_model::{Service, ServiceMode, SlotId, SlotResult};

@@ -2,8 +2,8 @@
 
 use crate::classify::MANY_FAILURES;
 use crate::drain_order::DrainOrder;
-use crate::lost::is_node_lost;
 use crate::obstacle::{Prospect, Waiting, mismatch, unavailability};
+use crate::presence::Presence;
 use crate::slots::{ServiceView, SlotView};
 use crate::task_result::{TaskResult, is_stuck, task_result};
 use crate::waiting::waiting;
@@ -88,7 +88,7 @@ pub fn drain_status(
             slots.extend(drain.report(slot, followed.contains(&key)).map(|entry| (key, entry)));
         }
     }
-    if node.is_drained() && !is_node_lost(node, now_ms) && !state.is_scheduling_paused() {
+    if node.is_drained() && !Presence::of(state, node, now_ms).is_lost() && !state.is_scheduling_paused() {
         note_last_stops(state, node, &mut slots, now_ms);
     }
     slots.into_values().collect()
@@ -155,7 +155,7 @@ fn forecast(state: &State, service: &Service, task: &Task) -> &'static str {
 
 /// The progress of a task that has not left the node yet.
 fn stop_progress(state: &State, node: &Node, task: &Task, now_ms: u64) -> Progress {
-    if is_node_lost(node, now_ms) {
+    if Presence::of(state, node, now_ms).is_lost() {
         (DrainPhase::Stuck, format!("may still run: {} or its Docker engine is down", node.hostname))
     } else if !task.wanted {
         (DrainPhase::Moving, "stopping".into())

@@ -1,23 +1,19 @@
 //! Decides whether a node that has lost its session keeps its tasks, from probes of its host.
 //!
-//! Containers outlive their daemon. So while the host responds, a crash counts as an announced stop, and `lost` waits for the node. Silence
+//! Containers outlive their daemon. So while the host responds, a crash counts as an announced stop, and the node keeps its tasks. Silence
 //! ends either kind of grace. A grace begins only before the node is Down, so a host that comes back from a reboot gets none. A probe
 //! also brings word of the containers that have exited since, for which the grace has nothing to preserve.
 
-use crate::lost::{
-    ANNOUNCED_STOP_MS, awaited_until, has_running_engine, is_daemon_away, is_in_grace, is_node_lost,
-};
+use crate::presence::{GRACE_MS, Presence, RECOVERY_MS, grace_end_ms, has_running_engine, is_probed};
 use crate::timers::Now;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use swarm_model::{CRASH_GRACE_LEVEL, ExitReport, Node, NodeId, NodeState, Task, TaskId};
+use swarm_model::{ExitReport, Node, NodeId, NodeState, Task, TaskId};
 use swarm_services::restarts_after_unknown_exit;
 use swarm_state::{AnnounceStop, Command, MAX_TASKS_PER_COMMAND, State};
 
 /// A host has failed when it has missed this many probes in a row.
 const MAX_MISSED_PROBES: u32 = 2;
-/// A daemon that loses its session again within this time has not recovered.
-const RECOVERY_MS: u64 = 10_000;
 /// After the grace, the pause between probes is the time since then, divided by this. A frozen daemon accepts none of the
 /// connections, and a full queue would make its host silent.
 const PAUSE_DIVISOR: u64 = 100;
@@ -72,15 +68,15 @@ impl HostWatch {
     /// Call this in each round. `suspects`: the nodes that any other node cannot reach. They are probed before their sessions time
     /// out, so that the probe does not delay a failover.
     pub fn observe(&mut self, state: &State, suspects: &BTreeSet<NodeId>, leads: bool, now: Now) {
-        self.hosts.retain(|id, _| state.node(id).is_some_and(|node| is_watched(state, node)));
-        for node in state.nodes().filter(|node| is_watched(state, node)) {
+        self.hosts.retain(|id, _| state.node(id).is_some_and(|node| is_probed(state, node)));
+        for node in state.nodes().filter(|node| is_probed(state, node)) {
             let host = self.hosts.entry(node.id).or_default();
             host.track_outage(node, now.steady_ms);
-            host.overdue_ms = awaited_until(node).and_then(|until| now.wall_ms.checked_sub(until));
+            let presence = Presence::of(state, node, now.wall_ms);
+            host.overdue_ms =
+                (presence == Presence::Unattended).then(|| now.wall_ms.saturating_sub(grace_end_ms(node)));
             let is_doubted = !is_ready(node) || suspects.contains(&node.id);
-            // A host without its daemon matters beyond the grace, for as long as it lives (`absent`).
-            let needs_probes =
-                leads && is_doubted && (!is_node_lost(node, now.wall_ms) || is_daemon_away(node));
+            let needs_probes = leads && is_doubted && presence != Presence::Lost;
             host.doubt = needs_probes.then_some(host.doubt.unwrap_or_default());
         }
     }
@@ -169,7 +165,7 @@ impl WatchedHost {
         node.status.state == NodeState::Unknown
             && !node.announced_stop
             && has_running_engine(node)
-            && outage_ms < ANNOUNCED_STOP_MS
+            && outage_ms < GRACE_MS
     }
 
     fn take_command(&mut self, state: &State, node: &Node) -> Option<Command> {
@@ -182,7 +178,7 @@ impl WatchedHost {
             return Some(Command::AnnounceStop(AnnounceStop { node: node.id, session }));
         }
         let tasks = new_exits(state, node, &exits);
-        (is_daemon_away(node) && !tasks.is_empty()).then_some(Command::NoteExits {
+        (Presence::recorded(state, node).lacks_daemon() && !tasks.is_empty()).then_some(Command::NoteExits {
             node: node.id,
             session,
             tasks,
@@ -207,17 +203,4 @@ fn new_exits(state: &State, node: &Node, exits: &ExitReport) -> Vec<TaskId> {
 
 fn is_ready(node: &Node) -> bool {
     node.status.state == NodeState::Ready
-}
-
-pub fn is_watched(state: &State, node: &Node) -> bool {
-    state.feature_level() >= CRASH_GRACE_LEVEL
-        && node.engine.is_some()
-        && node.status.state != NodeState::Disconnected
-        && state.session(&node.id).is_some()
-}
-
-/// True if the node's containers may run without a daemon. Only probes tell a host that has failed from one that lacks its daemon.
-pub fn is_closed_off(state: &State, node: &Node, now_ms: u64) -> bool {
-    let awaits_probe = node.status.state == NodeState::Unknown && !node.announced_stop;
-    is_in_grace(node, now_ms) || ((is_daemon_away(node) || awaits_probe) && is_watched(state, node))
 }

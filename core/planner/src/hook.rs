@@ -1,15 +1,15 @@
 //! Decides the next step of a `pre_start` hook. Each step is a job with one run, which `runs` plans and times out.
 
 use crate::gate::is_step_running;
-use crate::lost::is_node_lost;
 use crate::obstacle::{Prospect, WaitCause};
+use crate::presence::Presence;
 use crate::slots::ServiceView;
 use crate::timers::Timers;
 use crate::waiting::waiting;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
-use swarm_model::{HookFailure, HookRun, Id, JobRun, NodeState, RunResult, Service, Task, step_name};
+use swarm_model::{HookFailure, HookRun, Id, JobRun, RunResult, Service, Task, step_name};
 use swarm_services::{StepPlace, step_job};
 use swarm_state::{AdvanceHook, Command, CreateService, HookChange, ReleasePart};
 
@@ -72,7 +72,7 @@ fn start(service: &Service, place: StepPlace, random: &mut dyn FnMut() -> [u8; 1
 
 fn has_lost_node(view: &ServiceView<'_>, hook: &HookRun) -> bool {
     let node = view.state.node(&hook.node);
-    node.is_none_or(|node| node.status.state == NodeState::Disconnected || is_node_lost(node, view.now_ms))
+    node.is_none_or(|node| Presence::of(view.state, node, view.now_ms).is_lost())
 }
 
 /// The state of the hook's last step, whose node has been lost for `lost_ms`.

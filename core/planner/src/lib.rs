@@ -17,8 +17,8 @@
 //!
 //! A scheduled job has `runs` instead of rollouts. `rebalance` chooses tasks for `replace` to move. `certificates` decides when to
 //! order the certificates of sites, and `image_cleanup` when to remove unused images. `release` has `swarm_release` decide for the leader.
-//! `grace` decides whether a node without a session keeps its tasks, `absent` which replacements wait for it, and `callers` which stops do.
-//! `admission` names the nodes that must know a new task before it gets requests.
+//! `presence` says whether a node is there, and `grace` probes its host. `absent` decides whether a task may start or stop while a node
+//! is away, with the help of `callers` and `admission`.
 //! `open_requests` decides when a stopping task has finished its requests. `backups` schedules backups, and plans restores.
 //!
 //! The crate is `no_std`, so it has no I/O, clocks or randomness.
@@ -57,6 +57,7 @@ mod pace;
 mod pass;
 mod place;
 mod prerequisites;
+mod presence;
 mod rebalance;
 mod rechecks;
 mod rehearsal;
@@ -85,7 +86,6 @@ mod volume_move;
 mod volumes;
 mod waiting;
 
-pub use absent::has_outdated_targets;
 pub use admission::{Dependency, awaited_dependencies};
 pub use callers::{has_absent_caller, paused_hand_overs};
 pub use certificates::{
@@ -98,12 +98,12 @@ pub use drain::{DrainPhase, DrainSlot, drain_status};
 use drain_order::DrainOrder;
 pub use grace::HostWatch;
 pub use image_cleanup::ImageCleanup;
-pub use lost::{is_daemon_away, is_node_lost, is_task_lost};
 pub use move_result::{MoveResult, move_result};
 pub use node_removal::{must_stay_worker, removal_losses};
 pub use obstacle::{Prospect, UnsuitableNodes, WaitCause, Waiting, mismatch, unavailability};
 pub use open_requests::{BusyTasks, OpenRequests, RequestPoll};
 use pass::Pass;
+pub use presence::{Presence, is_task_lost};
 pub use rebalance::{TaskMove, Unmovable, rebalance};
 pub use rechecks::{broken_site, has_witness};
 pub use release::{Admit, plan_release, stack_facts, step_rejected};

@@ -68,7 +68,7 @@ enum LateReads {
 impl WaitingTask {
     fn advance(&mut self, state: &State, id: &TaskId, now: Duration) {
         let waited = now.saturating_sub(self.since);
-        self.nodes.retain(|node, limit| waited < *limit && state.node(node).is_some_and(can_report));
+        self.nodes.retain(|node, limit| waited < *limit && state.node(node).is_some_and(counts_requests));
         let is_readable = !self.nodes.is_empty()
             && READABLE.contains(&waited)
             && state.task(id).is_some_and(|task| !state.has_successor(task));
@@ -107,7 +107,7 @@ impl OpenRequests {
         let readable: BTreeSet<Ipv4Addr> = allowed.map(|task| task.address).collect();
         let mut nodes = BTreeSet::from_iter(self.tasks.values().flat_map(|task| task.nodes.keys()).copied());
         if !readable.is_empty() {
-            nodes.extend(state.edge_nodes().filter(|node| can_report(node)).map(|node| node.id));
+            nodes.extend(state.edge_nodes().filter(|node| counts_requests(node)).map(|node| node.id));
         }
         (!self.tasks.is_empty()).then(|| RequestPoll {
             nodes,
@@ -146,15 +146,15 @@ fn awaited_address(state: &State, task: TaskId) -> Option<Ipv4Addr> {
     let task = state.task(&task)?;
     let address = state.address_for_requests(task)?;
     // An older proxy would not hold new requests for as long as a route's last task waits.
-    let has_older_proxy = state.edge_nodes().any(|node| is_up(node) && !can_report(node));
+    let has_older_proxy = state.edge_nodes().any(|node| is_up(node) && !counts_requests(node));
     (!has_older_proxy || state.has_successor(task)).then_some(address)
 }
 
 fn reporting_nodes(state: &State) -> impl Iterator<Item = &Node> {
-    state.nodes().filter(|node| can_report(node))
+    state.nodes().filter(|node| counts_requests(node))
 }
 
-fn can_report(node: &Node) -> bool {
+fn counts_requests(node: &Node) -> bool {
     is_up(node) && node.features >= OPEN_REQUESTS_LEVEL
 }
 

@@ -4,11 +4,12 @@
 //! A node cannot ask a program such as php-fpm whether it works, but it can ask the web server in front of it. The plan of the updated
 //! service begins these rechecks, and that of the site ends them.
 
+use crate::presence::Presence;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{FailureAction, NodeState, REGRESSION_CHECK_LABEL, Recheck, Service, SiteFailure, Task};
+use swarm_model::{FailureAction, REGRESSION_CHECK_LABEL, Recheck, Service, SiteFailure, Task};
 use swarm_services::{checks_regressions, is_same_container};
 use swarm_state::{Command, ServiceChange, State, TaskChange};
 
@@ -161,7 +162,7 @@ fn is_reliable(state: &State, task: &Task) -> bool {
 }
 
 fn is_connected(state: &State, task: &Task) -> bool {
-    state.node(&task.node).is_some_and(|node| node.status.state == NodeState::Ready && !node.announced_stop)
+    state.node(&task.node).is_some_and(|node| Presence::recorded(state, node).is_present())
 }
 
 /// A service with a route gets the visitors' requests as its own probe. Canaries are judged by whoever promotes them.

@@ -4,8 +4,8 @@
 
 use crate::commands;
 use crate::counts::finished_slots;
-use crate::lost::is_task_lost;
 use crate::obstacle::{Blocked, Prospect, WaitCause};
+use crate::presence::is_task_lost;
 use crate::slots::ServiceView;
 use crate::waiting::{first_task_obstacle, single_pass, waiting};
 use alloc::collections::BTreeSet;

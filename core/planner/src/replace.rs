@@ -8,8 +8,7 @@
 //! So no running task is stopped for a replacement that has no node or no image. Nodes and managers below `SLOTS_LEVEL` cannot hold a
 //! task; with them, the old task stops once a node is known, and the new one is placed after it has exited.
 
-use crate::absent::{AbsentNodes, check_can_stop};
-use crate::admission::check_admission;
+use crate::absent::{AbsentNodes, Successor};
 use crate::backend_wait::check_backends;
 use crate::budget::{Budget, Stage};
 use crate::callers::{paused_hand_overs, wait_for_caller};
@@ -99,16 +98,14 @@ impl<'v, 'a> Replacer<'v, 'a> {
                 self.start_beside(target, new, old)?
             }
             Some(_) if new.is_held && self.was_held_only_for_hook(target, new) => {
-                self.absent_nodes.check_dependencies()?;
                 self.release(target, new)?
             }
             Some((old, _)) if new.is_held => self.make_way(target, new, old)?,
             None if new.is_held => {
-                self.absent_nodes.check_likely_dependencies()?;
                 self.release(target, new).map_err(|blocked| self.with_lack_of_memory(blocked, new))?
             }
             Some((old, _)) if self.pace.has_run_for_monitor(new) => {
-                self.check_dispensable(old)?;
+                self.absent_nodes.check_stop(old, Successor::Running)?;
                 if self.goes_beside(target) && self.is_on_trial(target) {
                     self.side_by_side.stop_with_the_others(old);
                 } else {
@@ -119,11 +116,8 @@ impl<'v, 'a> Replacer<'v, 'a> {
             None if keeps_failing(new) && target.slot.tasks.len() == 1 => {
                 self.steps.changes.extend(self.placer.place_elsewhere(target, new));
             }
-            _ if !new.is_running()
-                && new.status.has_running_container()
-                && self.absent_nodes.has_closed_off_neighbor() =>
-            {
-                check_admission(self.view.state, new, self.view.now_ms)?;
+            _ if !new.is_running() && new.status.has_running_container() => {
+                self.absent_nodes.check_start(target)?
             }
             _ => {}
         }
@@ -168,10 +162,10 @@ impl<'v, 'a> Replacer<'v, 'a> {
             }
             return Ok(());
         }
-        self.absent_nodes.check_dependencies()?;
+        self.absent_nodes.check_start(target)?;
         match if has_room { self.side_by_side.claim_memory(self.view.state, held) } else { Fit::Never } {
             Fit::Now => {
-                self.check_start(target)?;
+                self.check_prerequisites(target)?;
                 self.steps.changes.push(self.placer.release_beside(target, held)?);
                 self.side_by_side.note_starting();
                 Ok(())
@@ -277,14 +271,14 @@ impl<'v, 'a> Replacer<'v, 'a> {
         let node = self.view.state.node(&task.node);
         let is_kept = node.is_some_and(|node| node.is_drained() && node.keeps_stuck_tasks);
         if is_kept && !self.view.service.spec.mode.is_global() {
-            return self.absent_nodes.check_callers(task).is_ok();
+            return self.absent_nodes.check_stop(task, Successor::None).is_ok();
         }
         self.may_drop(task)
     }
 
     /// True if the task may stop without a replacement. Otherwise it is noted as waiting.
     pub fn may_drop(&mut self, task: &Task) -> bool {
-        let Err(blocked) = self.absent_nodes.check_callers(task) else { return true };
+        let Err(blocked) = self.absent_nodes.check_stop(task, Successor::None) else { return true };
         self.note_waiting(task, blocked);
         false
     }
@@ -333,16 +327,12 @@ impl<'v, 'a> Replacer<'v, 'a> {
             let reason = "scheduling is paused; `swarmctl update --scheduling resume` resumes it";
             return Err(Blocked::new(WaitCause::SchedulingPaused, Prospect::Soon, reason));
         }
-        self.check_start(target)?;
+        self.check_prerequisites(target)?;
         let goes_beside = self.goes_beside(target);
         if !(goes_beside || self.has_turn(target)) || self.placer.is_exhausted() {
             return Ok(());
         }
-        if target.tasks.is_old_serving() || target.awaits_hook {
-            self.absent_nodes.check_dependencies()?;
-        } else {
-            self.absent_nodes.check_likely_dependencies()?;
-        }
+        self.absent_nodes.check_start(target)?;
         // A task that has to leave its node and does not run stops at once, so that its attempts count for the next one.
         let idle_evicted = target.old_if(Replacement::Evicted).filter(|old| !old.is_running());
         let stops_first = idle_evicted.is_some() || self.stops_first(target);
@@ -365,7 +355,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
         let waits_for_exit = !replaces.is_empty() && (stops_first || spot.needs_their_room);
         if waits_for_exit && let Some((old, _)) = target.tasks.old {
             // The node is chosen later, so that the slot can stay with its anonymous volumes.
-            check_can_stop(self.view, old)?;
+            self.absent_nodes.check_stop(old, Successor::Waiting)?;
         }
         // A held task's node says whether it has the memory for both.
         let is_measured = goes_beside && self.placer.can_hold(spot.node);
@@ -416,7 +406,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
     /// The steps run on the held task's node, once the task could start there. So a version that cannot run migrates nothing.
     fn hold_for_hook(&mut self, target: &Target<'v, 'a>, held: &'a Task) -> Result<(), Blocked> {
         volumes::check_not_moving(self.view, held.node, &held.volumes)?;
-        self.absent_nodes.check_dependencies()?;
+        self.absent_nodes.check_start(target)?;
         check_prerequisites(self.view.state, self.view.service, self.view.now_ms)?;
         // A release does not wait for the exit of the version before the last, which the steps may not work with.
         let awaits_exits = self.view.service.has_safe_defaults && self.is_any_stopping;
@@ -443,7 +433,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
     /// Stops the old task once the held one could start at once.
     fn make_way(&mut self, target: &mut Target<'v, 'a>, new: &Task, old: &'a Task) -> Result<(), Blocked> {
         volumes::check_not_moving(self.view, new.node, &new.volumes)?;
-        check_can_stop(self.view, old)?;
+        self.absent_nodes.check_stop(old, Successor::Waiting)?;
         if self.is_prepared(new) {
             self.placer.check_endpoints(target, &[old])?;
             self.take_down(target, old)?;
@@ -452,8 +442,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
     }
 
     fn take_down(&mut self, target: &mut Target<'v, 'a>, old: &'a Task) -> Result<(), Blocked> {
-        check_can_stop(self.view, old)?;
-        self.check_dispensable(old)?;
+        self.absent_nodes.check_stop(old, Successor::Waiting)?;
         if old.is_running() && target.old_if(Replacement::Outdated).is_some() {
             self.backends.get_or_init(|| check_backends(self.view, self.sites)).clone()?;
         }
@@ -469,15 +458,8 @@ impl<'v, 'a> Replacer<'v, 'a> {
         Ok(())
     }
 
-    fn check_dispensable(&self, old: &Task) -> Result<(), Blocked> {
-        if old.is_running() {
-            self.absent_nodes.check_dependencies()?;
-        }
-        self.absent_nodes.check_callers(old)
-    }
-
     /// A task that is held for its hook only pulls its image, and an earlier container has no prerequisites.
-    fn check_start(&self, target: &Target<'v, 'a>) -> Result<(), Blocked> {
+    fn check_prerequisites(&self, target: &Target<'v, 'a>) -> Result<(), Blocked> {
         let service = self.view.service;
         if target.awaits_hook || service.container_of(target.version) != service.container() {
             return Ok(());
@@ -486,7 +468,8 @@ impl<'v, 'a> Replacer<'v, 'a> {
     }
 
     fn release(&mut self, target: &Target<'v, 'a>, held: &Task) -> Result<(), Blocked> {
-        self.check_start(target)?;
+        self.absent_nodes.check_start(target)?;
+        self.check_prerequisites(target)?;
         self.steps.changes.push(self.placer.release(target, held)?);
         if self.is_on_trial(target) {
             self.side_by_side.note_starting();

@@ -1,7 +1,7 @@
 //! Decides which slots a service should have. Slot numbers are stable: a slot stays until the service is scaled down.
 
-use crate::lost::{awaited_until, is_node_lost, is_task_lost};
 use crate::obstacle::{Prospect, Waiting, mismatch};
+use crate::presence::{Presence, grace_end_ms};
 use alloc::borrow::Cow;
 use alloc::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use alloc::vec::Vec;
@@ -86,8 +86,12 @@ impl<'a> ServiceView<'a> {
         view
     }
 
+    pub fn presence(&self, task: &Task) -> Presence {
+        Presence::of_task(self.state, task, self.now_ms)
+    }
+
     pub fn is_lost(&self, task: &Task) -> bool {
-        is_task_lost(self.state, task, self.now_ms)
+        self.presence(task).is_lost()
     }
 
     /// True if a task has been told to stop, and its node can still report that it has.
@@ -201,7 +205,7 @@ impl<'a> ServiceView<'a> {
                 is_job
                     && live(node)
                         .any(|task| task.version == service.version && task.status.has_running_container())
-            } else if is_node_lost(node, self.now_ms) {
+            } else if Presence::of(self.state, node, self.now_ms).is_lost() {
                 // A rollout does not wait for a lost node. A job waits for a run that has begun there.
                 is_job && live(node).any(|task| task.version == service.version)
             } else {
@@ -234,8 +238,9 @@ impl<'a> ServiceView<'a> {
         let with_tasks =
             self.wanted.iter().chain(&self.surplus).flat_map(|slot| &slot.tasks).map(|task| task.node);
         let nodes = with_tasks.chain(self.wanted.iter().filter_map(|slot| slot.id.node())).chain(others);
-        let deadlines = nodes.filter_map(|node| awaited_until(self.state.node(&node)?));
-        deadlines.filter_map(|deadline| deadline.checked_sub(self.now_ms)).filter(|left| *left > 0).min()
+        let is_in_grace = |node: &&Node| Presence::of(self.state, node, self.now_ms) == Presence::InGrace;
+        let in_grace = nodes.filter_map(|node| self.state.node(&node)).filter(is_in_grace);
+        in_grace.map(|node| grace_end_ms(node).saturating_sub(self.now_ms)).min()
     }
 
     /// The latest of these times: a task of the slot ended, a task was lost with its node, the service was changed.

@@ -4,16 +4,16 @@
 //! images, and the old tasks stop only when all of them could start. When the move ends, `plan` releases or replaces them as usual. If they
 //! fail on the target, the move turns around.
 
-use crate::absent::AbsentNodes;
-use crate::lost::has_running_engine;
+use crate::absent::{AbsentNodes, Successor};
 use crate::move_result::{MoveResult, move_result};
 use crate::obstacle::{Obstacle, Prospect, mismatch, unavailability};
+use crate::presence::Presence;
 use crate::slot_version::version_with_old_rules;
 use crate::slots::ServiceView;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
-use swarm_model::{MovePhase, Node, NodeId, NodeState, Task, VOLUME_MOVES_LEVEL, VolumeMove};
+use swarm_model::{MovePhase, NodeId, NodeState, Task, VOLUME_MOVES_LEVEL, VolumeMove};
 use swarm_state::{BeginMove, State, VolumeConflict};
 
 /// How long a move waits for a node or an engine to come back. The service is down in the meantime.
@@ -98,7 +98,7 @@ fn await_replacement(state: &State, record: &VolumeMove, old: &Task, now_ms: u64
     {
         Some(new) if new.status.is_prepared => {
             let view = ServiceView::new(state, service, now_ms);
-            let blocked = AbsentNodes::of(&view).check_callers(old).err()?;
+            let blocked = AbsentNodes::of(&view).check_stop(old, Successor::None).err()?;
             return Some(MoveAction::Wait { reason: blocked.reason, limit_ms: PHASE_MS });
         }
         Some(new) if new.status.data.missing.is_some() => return Some(abort(&new.status.message)),
@@ -186,11 +186,7 @@ fn hindrance(
             ));
         }
     }
-    [source, target].into_iter().find(|node| !is_reachable(node)).map(|node| {
+    [source, target].into_iter().find(|node| !Presence::recorded(state, node).is_present()).map(|node| {
         MoveHindrance::Outage(format!("{} or its Docker engine is not responding", node.hostname))
     })
-}
-
-fn is_reachable(node: &Node) -> bool {
-    node.status.state == NodeState::Ready && has_running_engine(node)
 }

@@ -1,8 +1,8 @@
 //! Finds the nodes that a restore has to wait for. Without its daemon, a node keeps calling the stopped tasks, and never the new ones.
 
 use super::Comeback;
-use crate::absent::{AbsentNodes, has_outdated_targets, wait_for};
-use crate::lost::is_in_grace;
+use crate::absent::{AbsentNodes, Successor, wait_for};
+use crate::presence::Presence;
 use crate::slots::ServiceView;
 use alloc::format;
 use alloc::string::String;
@@ -25,7 +25,8 @@ pub fn obstacle_to_stop(state: &State, restore: &VolumeRestore, now_ms: u64) -> 
 fn absent_caller(state: &State, service: &Service, now_ms: u64) -> Option<String> {
     let view = ServiceView::new(state, service, now_ms);
     let absent = AbsentNodes::of(&view);
-    let blocked = state.tasks_of(&service.id).find_map(|task| absent.check_callers(task).err())?;
+    let blocked =
+        state.tasks_of(&service.id).find_map(|task| absent.check_stop(task, Successor::None).err())?;
     Some(blocked.reason)
 }
 
@@ -35,10 +36,11 @@ pub(super) fn unaware_caller(state: &State, service: &Service, now_ms: u64) -> O
         state.tasks_of(&service.id).any(|task| task.is_running() && state.may_call(&node.id, task))
     };
     let why = format!("that node cannot reach the new tasks of \"{}\"", service.spec.name);
-    if let Some(node) = state.nodes().filter(|node| is_in_grace(node, now_ms)).find(calls) {
-        return Some(Comeback::Dependent(wait_for(node, &why).reason));
+    let presence = |node: &Node| Presence::of(state, node, now_ms);
+    if let Some(node) = state.nodes().filter(|node| presence(node).awaits_daemon()).find(calls) {
+        return Some(Comeback::Dependent(wait_for(&node.hostname, &why).reason));
     }
-    let node = state.nodes().filter(|node| has_outdated_targets(state, node)).find(calls)?;
+    let node = state.nodes().filter(|node| presence(node) == Presence::Unattended).find(calls)?;
     Some(Comeback::Failed(format!(
         "swarmd on {} is not running, and {why}; start swarmd there",
         node.hostname

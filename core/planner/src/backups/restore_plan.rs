@@ -1,7 +1,7 @@
 //! Chooses the backups and the node for a restore, and for the replacement of a lost node.
 
 use super::protected::is_needed;
-use super::schedule::is_reachable;
+use super::schedule::is_present;
 use crate::obstacle::{mismatch, unavailability};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -94,7 +94,7 @@ fn choose_node<'s>(
         RestoreError::Rejected(format!("no node has volume {name:?}; choose one with `--node`"))
     })?;
     match member.filter(|_| wish.new_name.is_none()).map(|member| (member, state.hostname(member))) {
-        Some((member, host)) if !is_reachable(state, member) => Err(RestoreError::Rejected(format!(
+        Some((member, host)) if !is_present(state, member) => Err(RestoreError::Rejected(format!(
             "volume {name:?} is on {host}, which is not responding; if that host is lost, run `swarmctl node replace {host} NODE`"
         ))),
         Some((member, host)) if member != node => Err(RestoreError::Rejected(format!(
@@ -106,7 +106,7 @@ fn choose_node<'s>(
 
 fn able_node(state: &State, id: NodeId) -> Result<&Node, RestoreError> {
     let host = state.hostname(id);
-    match state.node(&id).filter(|_| is_reachable(state, id)) {
+    match state.node(&id).filter(|_| is_present(state, id)) {
         None => Err(RestoreError::Rejected(format!("{host} or its Docker engine is not responding"))),
         Some(node) if node.features < BACKUPS_LEVEL => Err(RestoreError::Rejected(format!(
             "{host} runs a swarmd that cannot restore backups; upgrade it"

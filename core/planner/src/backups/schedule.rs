@@ -4,12 +4,12 @@
 
 use super::protected::{Capture, captures};
 use super::{DAY_MS, HOUR_MS, MINUTE_MS};
-use crate::lost::has_running_engine;
+use crate::presence::Presence;
 use crate::runs::next_run_ms;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{BackupStatus, BackupSubject, NodeId, NodeState, Service};
+use swarm_model::{BackupStatus, BackupSubject, NodeId, Service};
 use swarm_state::State;
 
 /// How long a backup waits for a deploy to end, so that it holds neither a database that is being initialized nor half a release.
@@ -87,7 +87,7 @@ fn is_capture_due(state: &State, capture: &Capture, now_ms: u64) -> bool {
     let mut jobs = capture.dumping_jobs.iter().flatten().filter_map(|job| state.service(job));
     !is_settling
         && !jobs.any(|job| is_running_or_due(state, job, now_ms))
-        && is_reachable(state, capture.node)
+        && is_present(state, capture.node)
         && capture.volumes.iter().all(|name| state.check_not_moving(capture.node, name).is_ok())
         && statuses.any(|status| is_due(status, now_ms, |after_ms| capture.next_due_ms(after_ms)))
 }
@@ -126,7 +126,7 @@ fn obsolete_mirrors(state: &State, captures: &[Capture]) -> Vec<BackupDuty> {
     let mut by_node: BTreeMap<NodeId, BTreeSet<String>> = BTreeMap::new();
     for status in state.backup_statuses().filter(|status| !needed.contains(&status.subject)) {
         if let BackupSubject::Volume { name, node } = &status.subject
-            && (is_reachable(state, *node) || !state.has_member(*node))
+            && (is_present(state, *node) || !state.has_member(*node))
         {
             by_node.entry(*node).or_default().insert(name.clone());
         }
@@ -134,8 +134,8 @@ fn obsolete_mirrors(state: &State, captures: &[Capture]) -> Vec<BackupDuty> {
     by_node.into_iter().map(|(node, volumes)| BackupDuty::DropMirrors { node, volumes }).collect()
 }
 
-pub(super) fn is_reachable(state: &State, node: NodeId) -> bool {
-    state.node(&node).is_some_and(|node| node.status.state == NodeState::Ready && has_running_engine(node))
+pub(super) fn is_present(state: &State, node: NodeId) -> bool {
+    state.node(&node).is_some_and(|node| Presence::recorded(state, node).is_present())
 }
 
 /// Changes with what a restored site needs. Everything else waits for the hourly backup.

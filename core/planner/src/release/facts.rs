@@ -2,15 +2,15 @@
 
 use crate::backend_wait::failed_backend;
 use crate::counts::{count_wanted, finished_slots};
-use crate::lost::has_running_engine;
 use crate::obstacle::WaitCause;
+use crate::presence::Presence;
 use crate::rechecks::broken_site;
 use crate::runs::next_run_ms;
 use crate::strategy::{Strategy, has_unproven_predecessor};
 use crate::waiting::waiting;
 use alloc::string::ToString;
 use alloc::vec::Vec;
-use swarm_model::{HookRun, NodeState, ReleaseRun, Service, SlotResult, StepKind, StepState, Task};
+use swarm_model::{HookRun, ReleaseRun, Service, SlotResult, StepKind, StepState, Task};
 use swarm_release::{HookFacts, ServiceFacts, StackFacts, TaskFacts};
 use swarm_services::TaskTemplate;
 use swarm_state::State;
@@ -76,7 +76,9 @@ fn service_facts(state: &State, service: &Service, now_ms: u64) -> ServiceFacts 
         awaits_hook: service.awaits_hook(),
         awaits_start: service.awaits_start(),
         hook: service.gates.hook.as_ref().map(|hook| hook_facts(service, hook)),
-        is_step_running: state.step_tasks(service).any(|task| is_reachable(state, task)),
+        is_step_running: state
+            .step_tasks(service)
+            .any(|task| Presence::of_task(state, task, now_ms).may_report()),
         awaits_promotion: service.awaits_promotion(),
         is_promotable: service.promotable_since_ms().is_some(),
         tasks: tasks.into_iter().map(|task| task_facts(state, task, now_ms)).collect(),
@@ -96,20 +98,13 @@ fn hook_facts(service: &Service, hook: &HookRun) -> HookFacts {
 fn task_facts(state: &State, task: &Task, now_ms: u64) -> TaskFacts {
     TaskFacts {
         hostname: state.hostname(task.node),
-        is_reachable: is_reachable(state, task),
+        is_reachable: Presence::of_task(state, task, now_ms).may_report(),
         is_current: state.service(&task.service).is_some_and(|service| service.version == task.version),
         slot: task.slot,
         wanted: task.wanted,
         status_age_ms: now_ms.saturating_sub(task.reported_ms),
         status: task.status.clone(),
     }
-}
-
-fn is_reachable(state: &State, task: &Task) -> bool {
-    let node = state
-        .node(&task.node)
-        .filter(|node| matches!(node.status.state, NodeState::Ready | NodeState::Unknown));
-    node.is_some_and(has_running_engine)
 }
 
 fn add_waits(facts: &mut ServiceFacts, state: &State, service: &Service, now_ms: u64) {

@@ -5,7 +5,7 @@ use super::drains::on_h1;
 use super::hooks::read;
 use super::volumes::with_volume;
 use super::*;
-use crate::absent::is_likely_dependency;
+use crate::admission::is_likely_dependency;
 use crate::callers::{has_absent_caller, paused_hand_overs};
 use alloc::sync::Arc;
 use swarm_model::{STACK_LABEL, SecretOrConfigKind, SecretOrConfigRef};
@@ -332,7 +332,7 @@ fn volume_move_waits_for_the_daemon_of_a_client() {
 }
 
 #[test]
-fn lost_replica_waits_beyond_the_grace_only_for_a_likely_dependency() {
+fn lost_replica_waits_only_for_a_likely_dependency() {
     for (url, stack, is_replaced) in
         [("pg://db/x", "a", false), ("pg://db2/x", "b", false), ("pg://db2/x", "a", true)]
     {
@@ -347,7 +347,9 @@ fn lost_replica_waits_beyond_the_grace_only_for_a_likely_dependency() {
         let away = cluster.node_of(2);
         cluster.begin_grace(away);
         cluster.lose(cluster.node_of(1));
-        cluster.assert_awaits_daemon(away, lost);
+        if !is_replaced {
+            cluster.assert_awaits_daemon(away, lost);
+        }
         cluster.settle();
         assert_eq!(cluster.live(1).iter().all(|task| task.id != lost), is_replaced, "{url} {stack}");
     }

@@ -57,7 +57,12 @@ impl Watcher {
     }
 
     fn is_awaited(&self) -> bool {
-        crate::lost::is_daemon_away(self.cluster.state.node(&id(2)).unwrap())
+        self.presence().lacks_daemon()
+    }
+
+    fn presence(&self) -> Presence {
+        let state = &self.cluster.state;
+        Presence::of(state, state.node(&id(2)).unwrap(), self.cluster.now_ms)
     }
 
     fn crash(&mut self) {
@@ -101,7 +106,7 @@ impl Watcher {
     fn keeps_tasks_when_down(&mut self) -> bool {
         assert!(!self.delays_down());
         self.cluster.lose(2);
-        !crate::lost::is_node_lost(self.cluster.state.node(&id(2)).unwrap(), self.cluster.now_ms)
+        !self.presence().is_lost()
     }
 }
 

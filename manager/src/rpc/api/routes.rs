@@ -7,7 +7,7 @@ use swarm_health::name_some;
 use swarm_health::sites::may_serve;
 use swarm_model::{HttpRoute, LOGIN_LEVEL, NodeState, ROUTES_LEVEL, Service, ServiceId, StoredSpec};
 use swarm_os::now_ms;
-use swarm_planner::is_node_lost;
+use swarm_planner::Presence;
 use swarm_proto::v1;
 use swarm_services::{AcceptedService, has_same_route_labels};
 use swarm_state::State;
@@ -44,7 +44,8 @@ fn ready_targets(state: &State, now_ms: u64) -> ReadyTargets {
     let mut targets = ReadyTargets::new();
     let Some(ingress) = state.ingress() else { return targets };
     for endpoint in state.endpoints_on(&ingress.id).filter(|endpoint| endpoint.readiness.is_ready()) {
-        let is_up = state.node(&endpoint.node).is_some_and(|node| !is_node_lost(node, now_ms));
+        let is_up =
+            state.node(&endpoint.node).is_some_and(|node| !Presence::of(state, node, now_ms).is_lost());
         let Some(target) = endpoint.route_target.as_ref().filter(|_| is_up) else { continue };
         targets.entry(target.service).or_default().push(target.ports.iter().copied().collect());
     }

@@ -9,7 +9,7 @@ use swarm_model::{
     NetworkLabels, NodeState, PREFER_LOCAL_LABEL, PublishMode, Service, ServiceId, StoredSpec, TENANT_LEVEL,
     UpdateOrder,
 };
-use swarm_planner::{has_outdated_targets, has_witness, why_site_stops};
+use swarm_planner::{Presence, has_witness, why_site_stops};
 use swarm_services::{TaskTemplate, Unchecked, health_check_calls, parse_stored, replica_volume_warning};
 use swarm_state::{NameChange, NameConflict, State};
 
@@ -27,7 +27,7 @@ pub fn cluster_warnings(state: &State) -> Vec<String> {
 }
 
 fn absent_daemon_warning(state: &State) -> Option<String> {
-    let absent = state.nodes().filter(|node| has_outdated_targets(state, node));
+    let absent = state.nodes().filter(|node| Presence::recorded(state, node) == Presence::Unattended);
     let names = name_some(absent.map(|node| node.hostname.as_str()), 3);
     if names.is_empty() {
         return None;

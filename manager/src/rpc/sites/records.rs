@@ -14,7 +14,7 @@ use swarm_model::{
     Task, TaskState, routes_needing_login_checks,
 };
 use swarm_os::now_ms;
-use swarm_planner::{count_wanted, is_node_lost};
+use swarm_planner::{Presence, count_wanted};
 use swarm_state::{CertificateSource, State};
 
 /// The users' certificates by the name of the secret, each with the hosts that use it.
@@ -165,7 +165,7 @@ fn starting_task(state: &State, task: &Task, now_ms: u64) -> Option<(ReadyTask, 
 fn routed_task(state: &State, task: &Task, readiness: Readiness, now_ms: u64) -> Option<ReadyTask> {
     let mut endpoints = task.endpoints.iter().filter_map(|id| state.endpoint(id));
     let endpoint = endpoints.find(|endpoint| endpoint.route_target.is_some())?;
-    let node = state.node(&task.node).filter(|node| !is_node_lost(node, now_ms))?;
+    let node = state.node(&task.node).filter(|node| !Presence::of(state, node, now_ms).is_lost())?;
     (task.wanted && endpoint.readiness == readiness).then(|| ReadyTask {
         endpoint: endpoint.id,
         slot: task.slot,
