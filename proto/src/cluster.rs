@@ -52,6 +52,7 @@ impl From<&model::ClusterSettings> for v1::ClusterSettings {
             http: Some((&settings.http).into()),
             images: Some(settings.images.into()),
             encryption: unless_default(settings.encryption),
+            reschedule_after_ms: settings.reschedule_after_ms,
         }
     }
 }
@@ -82,6 +83,7 @@ impl TryFrom<v1::ClusterSettings> for model::ClusterSettings {
             http: inner_or_none("http", settings.http)?.unwrap_or_default(),
             images: settings.images.map(Into::into).unwrap_or_default(),
             encryption: inner_or_none("encryption", settings.encryption)?.unwrap_or_default(),
+            reschedule_after_ms: settings.reschedule_after_ms,
         })
     }
 }

@@ -139,7 +139,7 @@ prop_compose! {
         let (revision, features) = numbers;
         Node {
             id, hostname, role, availability, labels, addr, data_path_addr, version, status, manager, joined_ms,
-            revision, features, incarnation: None, engine, keeps_stuck_tasks: false, is_cut_off: false, tunnel: None, announced_stop: false,
+            revision, features, incarnation: None, engine, keeps_stuck_tasks: false, is_cut_off: false, tunnel: None, announced_stop: false, last_down_ms: 0,
         }
     }
 }
@@ -207,15 +207,15 @@ prop_compose! {
 }
 prop_compose! {
     fn settings()(pools in vec((any::<std::net::Ipv4Addr>(), 0u8..=32), 0..3), subnet_prefix: u8,
-        v6 in (any::<std::net::Ipv6Addr>(), 0u8..=128), data_path_port: u16, times: [u64; 5], max_snapshots: u32,
+        v6 in (any::<std::net::Ipv6Addr>(), 0u8..=128), data_path_port: u16, times: [u64; 6], max_snapshots: u32,
         flags: (bool, bool), task_history: i64, log_entries_kept: Option<u64>, force_rotate: u64) -> ClusterSettings {
         let (autolock, is_scheduling_paused) = flags;
-        let [cert_expiry_ms, heartbeat_ms, snapshot_interval, cert_grace_ms, key_rotation_ms] = times;
+        let [cert_expiry_ms, heartbeat_ms, snapshot_interval, cert_grace_ms, key_rotation_ms, reschedule_after_ms] = times;
         ClusterSettings {
             default_addr_pools: pools.into_iter().map(|(ip, n)| ipnet::Ipv4Net::new(ip, n).unwrap()).collect(),
             ipv6_pool: ipnet::Ipv6Net::new(v6.0, v6.1).unwrap(),
             subnet_prefix, data_path_port, cert_expiry_ms, heartbeat_ms, snapshot_interval, max_snapshots, autolock,
-            cert_grace_ms, key_rotation_ms, task_history, log_entries_kept, force_rotate, is_scheduling_paused,
+            cert_grace_ms, key_rotation_ms, reschedule_after_ms, task_history, log_entries_kept, force_rotate, is_scheduling_paused,
             http: HttpSettings { http_port: data_path_port, edge_constraints: vec!["node.role==manager".parse().unwrap()], ..HttpSettings::default() }, images: Default::default(),
             encryption: Encryption { phase: EncryptionPhase::Send, port: data_path_port, step: force_rotate } }
     }

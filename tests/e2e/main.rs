@@ -43,6 +43,7 @@ mod flows;
 mod forwarding;
 mod gossip;
 mod harness;
+mod hiccups;
 mod hollow;
 mod host_health;
 mod hostile;

@@ -124,6 +124,28 @@ impl Space {
         run(command, limit + Duration::from_secs(5))
     }
 
+    /// Suspends every process and drops every incoming packet for a while, as when a virtual machine is paused.
+    pub fn pause(&self, time: Duration) -> Result<()> {
+        let chain = "chain all { type filter hook ingress device eth0 priority 0; policy drop; }";
+        let seconds = time.as_secs_f64();
+        let script = format!(
+            "set -e; nft 'table netdev paused {{ {chain}; }}'; kill -STOP -1; sleep {seconds}; nft delete table netdev paused; kill -CONT -1"
+        );
+        let mut command = self.command("bash");
+        command.args(["-c", &script]);
+        run(command, time + COMMAND_LIMIT)?.ok()?;
+        // Each nsenter has stopped with its program.
+        let mut resume = Command::new("pkill");
+        resume.args([
+            "-CONT",
+            "-P",
+            &std::process::id().to_string(),
+            "-f",
+            &format!("^nsenter -t {} ", self.holder),
+        ]);
+        run(resume, COMMAND_LIMIT)?.ok().map(drop)
+    }
+
     /// Runs `f` inside a network namespace, on a new thread.
     pub fn in_net<T: Send>(net: &std::path::Path, f: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         let file = File::open(net).with_context(|| format!("no network namespace at {}", net.display()))?;

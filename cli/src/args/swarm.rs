@@ -283,6 +283,9 @@ pub struct UpdateArgs {
     /// Node heartbeat interval, 100ms to 60s; increases automatically with thousands of nodes
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub dispatcher_heartbeat: Option<u64>,
+    /// How long a Down node keeps its tasks before they start elsewhere, 0s to 24h (initially 0s)
+    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
+    pub reschedule_after: Option<u64>,
     /// Encrypt all traffic between nodes with WireGuard; waits until the nodes have switched, and restarts nothing
     #[arg(long, value_name = "on|off", value_enum, ignore_case = true, hide_possible_values = true)]
     pub encryption: Option<OnOff>,

@@ -134,6 +134,7 @@ struct ClusterView {
     encryption: EncryptionView,
     cert_expiry: Period,
     dispatcher_heartbeat: Period,
+    reschedule_after: Period,
     snapshot_interval: u64,
     max_snapshots: u32,
     /// Stopped tasks that are retained for each slot; negative for all. `None` if the manager's release does not report it.
@@ -305,6 +306,7 @@ fn cluster_view(response: v1::GetClusterResponse) -> ClusterView {
         data_path_port: settings.data_path_port,
         cert_expiry: Period(Some(settings.cert_expiry_ms)),
         dispatcher_heartbeat: Period(Some(settings.heartbeat_ms)),
+        reschedule_after: Period(Some(settings.reschedule_after_ms)),
         snapshot_interval: settings.snapshot_interval,
         max_snapshots: settings.max_snapshots,
         task_history_limit: settings.task_history,
@@ -460,6 +462,9 @@ impl ClusterView {
         }
         lines.indented(1, "Autolock", words::on_or_off(self.autolock));
         lines.indented(1, "Heartbeat", self.dispatcher_heartbeat.words());
+        if self.reschedule_after.0 != Some(0) {
+            lines.indented(1, "Reschedule after", self.reschedule_after.words());
+        }
         if self.key_rotation.0.is_some() {
             lines.indented(1, "Key rotation", format!("every {}", self.key_rotation.words()));
         }

@@ -1,6 +1,8 @@
 //! The record of the cluster itself: settings, secrets, root CA and epoch.
 
 use crate::ca::Issuer;
+use crate::reschedule::MAX_RESCHEDULE_AFTER_MS;
+use crate::zero::is_zero;
 use crate::{
     ClusterId, Encryption, EncryptionSwitch, Epoch, GOSSIP_PORT, HttpSettings, ImageSettings, Lineage,
     RootRotation, SecretRing, UnlockSecret, pem,
@@ -112,6 +114,9 @@ pub struct ClusterSettings {
     /// Since `TUNNELS_LEVEL`.
     #[serde(default, skip_serializing_if = "Encryption::is_default")]
     pub encryption: Encryption,
+    /// How long a Down node keeps its tasks. Since `RESCHEDULE_LEVEL`.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub reschedule_after_ms: u64,
 }
 
 fn default_grace_ms() -> u64 {
@@ -163,6 +168,7 @@ impl ClusterSettings {
             http: HttpSettings::default(),
             images: ImageSettings::default(),
             encryption: Encryption::default(),
+            reschedule_after_ms: 0,
         }
     }
 
@@ -206,6 +212,9 @@ impl ClusterSettings {
         }
         if !(100..=60_000).contains(&self.heartbeat_ms) {
             return Err(SettingsError::Heartbeat);
+        }
+        if self.reschedule_after_ms > MAX_RESCHEDULE_AFTER_MS {
+            return Err(SettingsError::RescheduleAfter);
         }
         if self.snapshot_interval == 0 {
             return Err(SettingsError::SnapshotInterval);
@@ -266,6 +275,8 @@ pub enum SettingsError {
     KeyRotation,
     #[error("dispatcher heartbeat is out of range: 100ms to 60s")]
     Heartbeat,
+    #[error("time before rescheduling is out of range: 0s to 24h")]
+    RescheduleAfter,
     #[error("snapshot interval is out of range: 1 to 1000000 entries")]
     SnapshotInterval,
     #[error("number of old snapshots is out of range: 0 to 100")]

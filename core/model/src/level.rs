@@ -6,6 +6,8 @@ pub const FEATURE_LEVEL: u32 = 13;
 
 /// The first level with the safe defaults of a release, and at which nodes report what a task serves.
 pub const SAFE_DEFAULTS_LEVEL: u32 = 13;
+/// The first level at which the tasks of a Down node can wait for its return.
+pub const RESCHEDULE_LEVEL: u32 = 13;
 
 /// The first level at which the leader carries out releases.
 pub const RELEASE_RUNS_LEVEL: u32 = 12;

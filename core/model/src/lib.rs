@@ -74,6 +74,7 @@ mod release_progress;
 mod release_step;
 mod reported_text;
 mod rescale;
+mod reschedule;
 mod revision;
 mod routes;
 mod same_text;
@@ -161,10 +162,10 @@ pub use level::{
     HAND_OVER_LEVEL, IMAGE_TURNOVER_LEVEL, IMAGES_LEVEL, IPV6_DISABLED_LEVEL, KEPT_TASKS_LEVEL, LOGIN_LEVEL,
     LOWEST_LEVEL, MACVLAN_LEVEL, NAMES_LEVEL, OPEN_REQUESTS_LEVEL, ORPHANS_LEVEL, OUTDATED_LEVEL,
     POLICY_LEVEL, PROJECT_FILES_LEVEL, REACHABILITY_LEVEL, READ_SOCKET_LEVEL, READINESS_LEVEL,
-    REBALANCE_LEVEL, RELEASE_RUNS_LEVEL, RELEASES_LEVEL, REQUEST_LOG_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL,
-    SAFE_DEFAULTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SHARED_SPECS_LEVEL, SIZED_SUBNETS_LEVEL,
-    SLOTS_LEVEL, STACK_NAMES_LEVEL, STATS_LEVEL, STREAMS_LEVEL, TENANT_LEVEL, TEXT_LEVEL, TUNNELS_LEVEL,
-    USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
+    REBALANCE_LEVEL, RELEASE_RUNS_LEVEL, RELEASES_LEVEL, REQUEST_LOG_LEVEL, RESCHEDULE_LEVEL, RESTARTS_LEVEL,
+    ROUTES_LEVEL, SAFE_DEFAULTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SHARED_SPECS_LEVEL,
+    SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, STACK_NAMES_LEVEL, STATS_LEVEL, STREAMS_LEVEL, TENANT_LEVEL,
+    TEXT_LEVEL, TUNNELS_LEVEL, USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
 };
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;
@@ -207,6 +208,7 @@ pub use release_step::{
     FailureCause, GroupRollback, Handback, ReleaseRun, ReleaseStep, ReleaseWait, Reversal, StepFailure,
     StepKind, StepState, StepWait, Takeover, Undo, Until,
 };
+pub use reschedule::{RESCHEDULE_AFTER_LABEL, parse_reschedule_after};
 pub use revision::Revision;
 pub use routes::{HostRoutes, RouteOverlap, destinations_in_use};
 pub use same_text::{compare_texts, is_same_text};

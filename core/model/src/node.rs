@@ -1,6 +1,7 @@
 //! The record of a node. It is written when the node is admitted. The comment on each field says who changes the field later. A
 //! recovery of the cluster may change fields too.
 
+use crate::zero::is_zero;
 use crate::{Engine, Incarnation, Labels, MemberTunnel, NodeId, NodeTunnel, TunnelIdentity};
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -62,6 +63,9 @@ pub struct Node {
     /// Since `SERVICES_LEVEL`.
     #[serde(default)]
     pub announced_stop: bool,
+    /// When it last became Down; 0 if it never has. Changed with `status`. Since `RESCHEDULE_LEVEL`.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub last_down_ms: u64,
     /// `None` while encryption is off. Changed by the manager with which the node has its session. Since `TUNNELS_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tunnel: Option<Box<NodeTunnel>>,
@@ -87,9 +91,9 @@ impl Node {
         self.availability == Availability::Drain
     }
 
-    /// True while it keeps its tasks without a session. It cannot answer containers that have started since, even if it still gossips.
+    /// True if it is known to get no assignments. It cannot answer containers that have started since, even if it still gossips.
     pub fn is_absent(&self) -> bool {
-        self.announced_stop && self.status.state != NodeState::Ready
+        self.status.state == NodeState::Down || (self.announced_stop && self.status.state != NodeState::Ready)
     }
 
     /// True if it is a voter, according to the record.

@@ -1,8 +1,8 @@
 //! Changes of the settings of an existing cluster.
 
 use crate::level::{
-    FIRST_RELEASED_LEVEL, GROWTH_LEVEL, IMAGES_LEVEL, ROUTES_LEVEL, SERVICES_LEVEL, SLOTS_LEVEL,
-    TUNNELS_LEVEL, highest_level,
+    FIRST_RELEASED_LEVEL, GROWTH_LEVEL, IMAGES_LEVEL, RESCHEDULE_LEVEL, ROUTES_LEVEL, SERVICES_LEVEL,
+    SLOTS_LEVEL, TUNNELS_LEVEL, highest_level,
 };
 use crate::{ClusterSettings, Encryption, HttpSettingsChange, ImageSettings};
 use alloc::vec::Vec;
@@ -50,6 +50,9 @@ pub struct SettingsChange {
     pub encrypts: Option<bool>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption_port: Option<u16>,
+    /// Since `RESCHEDULE_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reschedule_after_ms: Option<u64>,
 }
 
 impl SettingsChange {
@@ -62,6 +65,7 @@ impl SettingsChange {
             (!self.http.is_empty(), ROUTES_LEVEL),
             (self.needs_images_level(), IMAGES_LEVEL),
             (self.changes_encryption(), TUNNELS_LEVEL),
+            (self.reschedule_after_ms.is_some(), RESCHEDULE_LEVEL),
         ]))
     }
 
@@ -101,6 +105,7 @@ impl SettingsChange {
                 port: self.encryption_port.unwrap_or(settings.encryption.port),
                 ..settings.encryption
             },
+            reschedule_after_ms: self.reschedule_after_ms.unwrap_or(settings.reschedule_after_ms),
             ..settings.clone()
         }
     }

@@ -1,6 +1,6 @@
 //! Sorts the tasks of a slot into named sets. Each task is checked against the spec that it was made from, never against a newer one.
 
-use crate::lost::is_stranded;
+use crate::lost::{is_confirmed, is_kept, is_stranded};
 use crate::obstacle::mismatch;
 use crate::slots::{ServiceView, SlotView};
 use crate::volumes;
@@ -36,7 +36,7 @@ pub struct SlotTasks<'a> {
     pub old: Option<(&'a Task, Replacement)>,
     /// Left over from replacements that were not finished. They stop without being replaced.
     pub superseded: Vec<&'a Task>,
-    /// On lost nodes, or stranded. They are stopped once they have a replacement, and continue if their node returns before that.
+    /// On lost nodes, stranded, or beside `current` on a node that has not recovered yet. `lost` decides when they stop.
     pub lost: Vec<&'a Task>,
     /// Told to stop, with a container that may still run.
     pub stopping: Vec<&'a Task>,
@@ -75,22 +75,38 @@ impl<'a> SlotTasks<'a> {
                 current.push(task);
             }
         }
-        sets.choose_current(current, &mut old);
+        sets.choose_current(view, current, &mut old);
         sets.choose_old(old, slot.record.as_ref().map(|record| record.version));
         sets
     }
 
-    /// The task that has come furthest keeps the slot, and the others are superseded. Exception: while that task is held, a task that
-    /// keeps failing goes to `old`, so that it stops only when its successor is ready.
-    fn choose_current(&mut self, mut tasks: Vec<&'a Task>, old: &mut Vec<(&'a Task, Replacement)>) {
+    /// The task that has come furthest keeps the slot, and the others are superseded. Exceptions: a task whose record may be outdated
+    /// still counts as lost. And while the best task is held, one that keeps failing goes to `old`, so that it stops only when its
+    /// successor is ready.
+    fn choose_current(
+        &mut self,
+        view: &ServiceView<'a>,
+        mut tasks: Vec<&'a Task>,
+        old: &mut Vec<(&'a Task, Replacement)>,
+    ) {
+        let is_in_doubt = |task: &Task| !is_confirmed(view, task) && is_kept(view, task);
         tasks.sort_by_key(|task| {
-            (!task.is_running(), keeps_failing(task), task.is_held, task.status.since_ms, task.id)
+            (
+                is_in_doubt(task),
+                !task.is_running(),
+                keeps_failing(task),
+                task.is_held,
+                task.status.since_ms,
+                task.id,
+            )
         });
         let mut tasks = tasks.into_iter();
         let Some(kept) = tasks.next() else { return };
         self.current = Some(kept);
         for task in tasks {
-            if kept.is_held && keeps_failing(task) {
+            if is_in_doubt(task) {
+                self.lost.push(task);
+            } else if kept.is_held && keeps_failing(task) {
                 old.push((task, Replacement::Failing));
             } else {
                 self.superseded.push(task);

@@ -1,17 +1,74 @@
-//! Decides what becomes of a task whose node is away.
+//! Decides when a task whose node is away is replaced, and when it stops.
+//!
+//! Its container may well run, as on a host that is only paused. So the task stays wanted until its replacement is ready, and keeps its
+//! slot if its node returns first. Only a task that must not run twice is told to stop as soon as its replacement is placed.
 
-use crate::presence::Presence;
+use crate::obstacle::{Blocked, Prospect, WaitCause};
+use crate::outage::Outage;
+use crate::presence::{Presence, RECOVERY_MS};
 use crate::slots::{ServiceView, SlotView};
 use crate::{anonymous, volumes};
-use swarm_model::Task;
-use swarm_services::{DataKind, data_left_behind, moves_stop_first};
+use alloc::format;
+use core::cell::OnceCell;
+use swarm_model::duration::exact_ms;
+use swarm_model::{NodeState, RESCHEDULE_AFTER_LABEL, Task, parse_reschedule_after};
+use swarm_services::{DataKind, data_left_behind};
+
+/// Holds back the replacements of tasks whose nodes may return.
+#[derive(Default)]
+pub struct Patience {
+    outage: OnceCell<Option<Outage>>,
+}
+
+impl Patience {
+    /// Why and for how long the slot of this lost task gets no other one. A task that does not run is not worth a wait.
+    pub fn wait_for(&self, view: &ServiceView<'_>, task: &Task) -> Option<(Blocked, u64)> {
+        let node = view.state.node(&task.node)?;
+        if node.status.state != NodeState::Down || node.is_drained() || !task.status.has_running_container() {
+            return None;
+        }
+        let host = &node.hostname;
+        let after_ms = reschedule_after_ms(view);
+        // The leader's clock may be behind that of its predecessor.
+        let (reason, left_ms) = match after_ms.saturating_sub(view.now_ms.abs_diff(node.status.since_ms)) {
+            0 => (
+                format!("waiting for {host} to return, because many nodes have vanished at once"),
+                self.outage.get_or_init(|| Outage::of(view)).and_then(|outage| outage.left_ms(node))?,
+            ),
+            left_ms => (format!("waiting up to {} for {host} to return", exact_ms(after_ms)), left_ms),
+        };
+        Some((Blocked::new(WaitCause::Daemon, Prospect::Soon, reason), left_ms))
+    }
+}
+
+fn reschedule_after_ms(view: &ServiceView<'_>) -> u64 {
+    let own =
+        view.service.spec.labels.get(RESCHEDULE_AFTER_LABEL).and_then(|text| parse_reschedule_after(text));
+    own.or_else(|| Some(view.state.cluster()?.settings.reschedule_after_ms)).unwrap_or(0)
+}
+
+/// True if the lost task stays wanted beside its replacement.
+pub fn is_kept(view: &ServiceView<'_>, task: &Task) -> bool {
+    task.status.has_running_container() && task.volumes.is_empty() && view.may_run_twice(task)
+}
+
+/// `Some` while the task's node has only just returned: the time until its record can be trusted again. The host may have rebooted, and
+/// be about to report that, or may vanish again.
+pub fn returning_for_ms(view: &ServiceView<'_>, task: &Task) -> Option<u64> {
+    let since_ms = view.state.node(&task.node)?.status.since_ms;
+    let left_ms = RECOVERY_MS.saturating_sub(view.now_ms.abs_diff(since_ms));
+    (view.presence(task).is_present() && since_ms > task.reported_ms && left_ms > 0).then_some(left_ms)
+}
+
+/// True if the task's record is current, so that another task may be given up for it.
+pub fn is_confirmed(view: &ServiceView<'_>, task: &Task) -> bool {
+    view.presence(task).is_present() && returning_for_ms(view, task).is_none()
+}
 
 /// True if the grace has nothing to preserve for the task, so that another node should take its slot.
 pub fn is_stranded(view: &ServiceView<'_>, slot: &SlotView<'_>, task: &Task) -> bool {
-    let spec = &view.service.spec;
     // A task that is not held may have a container that its node has not reported.
-    let may_run_twice = || !spec.mode.is_job() && !moves_stop_first(spec);
-    let has_not_started = || !task.status.has_had_container() && (task.is_held || may_run_twice());
+    let has_not_started = || !task.status.has_had_container() && (task.is_held || view.may_run_twice(task));
     let has_bind_mount =
         || data_left_behind(view.service, task).iter().any(|data| data.kind == DataKind::BindMount);
     view.presence(task) == Presence::InGrace

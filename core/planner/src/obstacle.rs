@@ -131,7 +131,7 @@ pub enum WaitCause {
     SchedulingPaused,
     /// Another task has to exit first, or a volume has to arrive. That is part of a normal replacement.
     Predecessor,
-    /// A node's daemon has to return first, or its host has to fail.
+    /// A node's daemon has to return first, unless the node is given up.
     Daemon,
     /// A site that has to stop first waits for the rest of its release.
     Backend,

@@ -54,9 +54,13 @@ impl<'t> Pace<'t> {
     fn has_run_for(&mut self, task: &Task, duration_ms: u64) -> bool {
         let Some(left_ms) = self.timers.until_run_for(task, duration_ms) else { return false };
         if left_ms > 0 {
-            self.due_in_ms = Some(self.due_in_ms.map_or(left_ms, |due_ms| due_ms.min(left_ms)));
+            self.wake_in(left_ms);
         }
         left_ms == 0
+    }
+
+    pub fn wake_in(&mut self, left_ms: u64) {
+        self.due_in_ms = Some(self.due_in_ms.map_or(left_ms, |due_ms| due_ms.min(left_ms)));
     }
 
     /// True if the task has run, and been healthy, for `monitor`, and no site speaks against its version.

@@ -3,6 +3,7 @@
 use crate::choose::{Candidates, Request};
 use crate::classify::{Replacement, is_replaced_server};
 use crate::load::Loads;
+use crate::lost::is_kept;
 use crate::obstacle::Blocked;
 use crate::room::{ForTask, Room};
 use crate::slots::ServiceView;
@@ -99,7 +100,8 @@ impl<'v, 'a> Placer<'v, 'a> {
                 .map_or(0, |record| record.runs_of(service.container_of(target.version)).failures),
         };
         let after = record.map_or(0, |record| record.placed);
-        let instead_of = target.tasks.lost.iter().map(|task| task.id).collect();
+        let instead_of =
+            target.tasks.lost.iter().filter(|task| !is_kept(self.view, task)).map(|task| task.id).collect();
         let replaces_server =
             target.slot.live().any(|old| is_replaced_server(self.view, old, target.version));
         TaskChange::Place { task, is_held, after, instead_of, replaces_server }

@@ -13,6 +13,7 @@ use crate::backend_wait::check_backends;
 use crate::budget::{Budget, Stage};
 use crate::callers::{paused_hand_overs, wait_for_caller};
 use crate::classify::{Replacement, SlotTasks, keeps_failing};
+use crate::lost::{Patience, is_confirmed, is_kept, returning_for_ms};
 use crate::memory::MemoryReports;
 use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting, unavailability};
 use crate::pace::Pace;
@@ -30,7 +31,6 @@ use crate::volumes;
 use alloc::vec::Vec;
 use core::cell::OnceCell;
 use swarm_model::{SlotResult, Task, UpdateOrder};
-use swarm_services::moves_stop_first;
 use swarm_state::TaskChange;
 
 pub struct Replacer<'v, 'a> {
@@ -39,8 +39,7 @@ pub struct Replacer<'v, 'a> {
     pub budget: Budget,
     pub placer: Placer<'v, 'a>,
     pub steps: Steps<'a>,
-    /// Read from the service's document when a drain first needs it.
-    moves_stop_first: OnceCell<bool>,
+    patience: Patience,
     failing_nodes: OnceCell<FailingNodes>,
     /// The result is the same for all slots.
     backends: OnceCell<Result<(), Blocked>>,
@@ -65,7 +64,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
             pace,
             placer,
             steps: Steps::default(),
-            moves_stop_first: OnceCell::new(),
+            patience: Patience::default(),
             failing_nodes: OnceCell::new(),
             backends: OnceCell::new(),
             absent_nodes: AbsentNodes::of(view),
@@ -80,7 +79,8 @@ impl<'v, 'a> Replacer<'v, 'a> {
             return self.finish(target, result);
         }
         let Some(new) = target.tasks.current else { return self.begin(target) };
-        self.stop(target.tasks.superseded.iter().chain(&target.tasks.lost).copied());
+        self.stop(target.tasks.superseded.iter().copied());
+        self.stop_lost(target, new);
         if self.is_on_trial(target) && !new.is_held {
             self.watch_beside(target, new);
         }
@@ -113,7 +113,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
                 }
             }
             // It does not run, so replacing it takes nothing down.
-            None if keeps_failing(new) && target.slot.tasks.len() == 1 => {
+            None if keeps_failing(new) && target.replaces().is_empty() => {
                 self.steps.changes.extend(self.placer.place_elsewhere(target, new));
             }
             _ if !new.is_running() && new.status.has_running_container() => {
@@ -122,6 +122,28 @@ impl<'v, 'a> Replacer<'v, 'a> {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Stops the lost tasks that `new` makes unnecessary. One whose node is back gets its chance to keep the slot.
+    fn stop_lost(&mut self, target: &Target<'v, 'a>, new: &Task) {
+        let view = self.view;
+        let has_taken_over = (new.is_running() || new.status.is_periodic()) && is_confirmed(view, new);
+        for lost in target.tasks.lost.iter().copied() {
+            let returning_ms = returning_for_ms(view, lost);
+            if !is_kept(view, lost) || (has_taken_over && returning_ms.is_none()) {
+                self.stop([lost]);
+            } else if let Some(left_ms) = returning_ms.or_else(|| returning_for_ms(view, new)) {
+                self.pace.wake_in(left_ms);
+            }
+        }
+    }
+
+    /// Fails while a node with a task of the slot has time left to return.
+    fn check_patience(&mut self, target: &Target<'v, 'a>) -> Result<(), Blocked> {
+        let wait = target.tasks.lost.iter().find_map(|task| self.patience.wait_for(self.view, task));
+        let Some((blocked, left_ms)) = wait else { return Ok(()) };
+        self.pace.wake_in(left_ms);
+        Err(blocked)
     }
 
     /// True if the slot's old task serves, and its successor should start beside it whatever the other slots do.
@@ -310,7 +332,8 @@ impl<'v, 'a> Replacer<'v, 'a> {
             (_, old) => old.map(|(task, _)| task),
         };
         let unstarted = tasks.current.filter(|task| task.is_held);
-        self.stop(tasks.superseded.iter().copied().chain(old).chain(unstarted));
+        let lost = tasks.lost.iter().filter(|_| result == SlotResult::Completed);
+        self.stop(tasks.superseded.iter().chain(lost).copied().chain(old).chain(unstarted));
         match result {
             // No task is left to show why the slot is empty, not even in the history.
             SlotResult::GaveUp if slot.tasks.is_empty() && slot.ended_ms == 0 => {
@@ -337,6 +360,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
         let idle_evicted = target.old_if(Replacement::Evicted).filter(|old| !old.is_running());
         let stops_first = idle_evicted.is_some() || self.stops_first(target);
         let spot = self.placer.find(target, stops_first)?;
+        self.check_patience(target)?;
         let is_old_serving = target.tasks.is_old_serving();
         let only_gets_image = target.awaits_hook && !target.hosts_hook;
         let awaits_exits = self.is_any_stopping || only_gets_image || !self.has_turn(target);
@@ -395,9 +419,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
             _ if self.goes_beside(target) => false,
             _ if spec.mode.is_job() || !target.volumes(self.view).is_empty() => true,
             Some((old, Replacement::Evicted | Replacement::Rebalanced)) if old.version == target.version => {
-                let has_own_mounts = target.version != self.view.service.version;
-                *self.moves_stop_first.get_or_init(|| moves_stop_first(spec))
-                    || (has_own_mounts && moves_stop_first(target.spec))
+                self.view.moves_stop_first(target.version)
             }
             _ => self.pace.rules.order == UpdateOrder::StopFirst,
         }

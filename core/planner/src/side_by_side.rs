@@ -100,9 +100,13 @@ pub fn is_any_on_trial(view: &ServiceView<'_>) -> bool {
 pub fn has_lost_last_task(view: &ServiceView<'_>) -> bool {
     let service = view.service;
     let is_new = |task: &Task| task.version == service.version;
+    let was_interrupted = |old: &Task, new: &Task| {
+        let lost_ms = view.state.node(&old.node).map_or(0, |node| node.status.since_ms);
+        view.is_lost(old) && new.created_ms < lost_ms && new.status.has_had_container()
+    };
     let was_on_trial = |slot: &SlotView<'_>| {
-        slot.live().any(|task| !is_new(task) && task.is_running() && view.is_lost(task))
-            && slot.live().any(|task| is_new(task) && task.status.has_had_container())
+        let mut old = slot.live().filter(|task| !is_new(task) && task.is_running());
+        old.any(|old| slot.live().any(|new| is_new(new) && was_interrupted(old, new)))
     };
     let mut live = view.wanted.iter().chain(&view.surplus).flat_map(SlotView::live);
     view.wanted.iter().any(was_on_trial)

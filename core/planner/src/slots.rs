@@ -5,11 +5,13 @@ use crate::presence::{Presence, grace_end_ms};
 use alloc::borrow::Cow;
 use alloc::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use alloc::vec::Vec;
+use core::cell::OnceCell;
 use core::cmp::Reverse;
 use swarm_model::{
     Availability, Node, NodeId, NodeState, Revision, Service, ServiceMode, Slot, SlotId, SlotResult, Task,
     Volume,
 };
+use swarm_services::moves_stop_first;
 use swarm_state::State;
 
 /// A slot with its tasks.
@@ -55,6 +57,8 @@ pub struct ServiceView<'a> {
     pub surplus: Vec<SlotView<'a>>,
     /// The service's own records, sorted by slot and name.
     pub volumes: Vec<Cow<'a, Volume>>,
+    /// Read from the service's document on first use.
+    moves_stop_first: OnceCell<bool>,
 }
 
 impl<'a> ServiceView<'a> {
@@ -72,7 +76,15 @@ impl<'a> ServiceView<'a> {
             }
         }
         let volumes = state.volumes_of(service);
-        let mut view = Self { state, service, now_ms, wanted: Vec::new(), surplus: Vec::new(), volumes };
+        let mut view = Self {
+            state,
+            service,
+            now_ms,
+            wanted: Vec::new(),
+            surplus: Vec::new(),
+            volumes,
+            moves_stop_first: OnceCell::new(),
+        };
         let wanted = match service.spec.mode {
             ServiceMode::Replicated { replicas } => view.replicas(&slots, replicas as usize),
             ServiceMode::ReplicatedJob { concurrent, completions } => {
@@ -92,6 +104,18 @@ impl<'a> ServiceView<'a> {
 
     pub fn is_lost(&self, task: &Task) -> bool {
         self.presence(task).is_lost()
+    }
+
+    /// True if a task of the current version or of `version` must have exited before its successor on another node starts.
+    pub fn moves_stop_first(&self, version: Revision) -> bool {
+        let service = self.service;
+        let earlier = service.spec_of(version).filter(|_| version != service.version);
+        *self.moves_stop_first.get_or_init(|| moves_stop_first(&service.spec))
+            || earlier.is_some_and(|spec| moves_stop_first(spec))
+    }
+
+    pub fn may_run_twice(&self, task: &Task) -> bool {
+        !self.service.spec.mode.is_job() && !self.moves_stop_first(task.version)
     }
 
     /// True if a task has been told to stop, and its node can still report that it has.

@@ -11,6 +11,7 @@ mod drain_safety;
 mod drains;
 mod duties;
 mod graces;
+mod hiccups;
 mod hooks;
 mod image_cleanup;
 mod joint_updates;

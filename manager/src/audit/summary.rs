@@ -76,6 +76,7 @@ impl AuditSummary for v1::UpdateClusterRequest {
             duration("certificate expiry", self.cert_expiry_ms),
             duration("grace", self.cert_grace_ms),
             duration("heartbeat", self.heartbeat_ms),
+            duration("reschedule after", self.reschedule_after_ms),
             duration("key rotation", self.key_rotation_ms),
             count("snapshot interval", self.snapshot_interval),
             count("old snapshots", self.max_snapshots.map(u64::from)),

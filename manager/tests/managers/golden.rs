@@ -132,6 +132,7 @@ fn creation() -> Command {
     Command::CreateCluster(Box::new(CreateCluster {
         cluster: id(1),
         settings: ClusterSettings {
+            reschedule_after_ms: 0,
             default_addr_pools: vec!["10.0.0.0/8".parse().unwrap()],
             subnet_prefix: 24,
             ipv6_pool: "fd12:3456:789a::/48".parse().unwrap(),

@@ -4275,6 +4275,9 @@ pub struct ClusterSettings {
     /// absent if it was never changed, and from older releases
     #[prost(message, optional, tag = "18")]
     pub encryption: ::core::option::Option<Encryption>,
+    /// how long a Down node keeps its tasks
+    #[prost(uint64, tag = "19")]
+    pub reschedule_after_ms: u64,
 }
 /// Contains none of the cluster's secrets.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7059,6 +7062,9 @@ pub struct UpdateClusterRequest {
     pub encrypts: ::core::option::Option<bool>,
     #[prost(uint32, optional, tag = "17")]
     pub encryption_port: ::core::option::Option<u32>,
+    /// since feature level 13
+    #[prost(uint64, optional, tag = "18")]
+    pub reschedule_after_ms: ::core::option::Option<u64>,
     #[prost(string, tag = "15")]
     pub request_id: ::prost::alloc::string::String,
 }

@@ -3,7 +3,7 @@
 const order = new Intl.Collator('en', { numeric: true });
 const STACK_LABEL = 'com.docker.stack.namespace';
 // swarmd and Docker keep their own settings in labels. Only the exceptions are written by users, and shown nowhere else.
-const INTERNAL_LABEL = /^(com\.docker\.|swarm\.(?!allow-from|keep-client-ip|prefer-local|socket|leave-volumes))/u;
+const INTERNAL_LABEL = /^(com\.docker\.|swarm\.(?!allow-from|keep-client-ip|prefer-local|socket|leave-volumes|reschedule-after))/u;
 
 /** n2 comes before n10. @type {(a: string, b: string) => number} */
 export const byName = (a, b) => order.compare(a, b);

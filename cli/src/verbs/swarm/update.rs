@@ -7,7 +7,9 @@ use crate::error::CliError;
 use crate::render::words::binary_size;
 use crate::stdio::{print, print_warnings, say};
 use crate::verbs::{backups, image, level};
-use swarm_model::{HttpSettingsChange, IMAGES_LEVEL, ROUTES_LEVEL, SettingsChange, TUNNELS_LEVEL};
+use swarm_model::{
+    HttpSettingsChange, IMAGES_LEVEL, RESCHEDULE_LEVEL, ROUTES_LEVEL, SettingsChange, TUNNELS_LEVEL,
+};
 use swarm_proto::v1;
 
 /// A smaller limit, except 0, probably lacks its unit.
@@ -72,6 +74,7 @@ fn settings_change(args: &UpdateArgs) -> SettingsChange {
         cert_expiry_ms: args.cert_expiry,
         cert_grace_ms: args.cert_grace,
         heartbeat_ms: args.dispatcher_heartbeat,
+        reschedule_after_ms: args.reschedule_after,
         key_rotation_ms: args.key_rotation,
         snapshot_interval: args.snapshot_interval,
         max_snapshots: args.max_snapshots,
@@ -93,6 +96,9 @@ async fn update_settings(client: &Client, wanted: SettingsChange) -> Result<v1::
     }
     if wanted.changes_encryption() {
         level::require(client, TUNNELS_LEVEL, "encryption").await?;
+    }
+    if wanted.reschedule_after_ms.is_some() {
+        level::require(client, RESCHEDULE_LEVEL, "--reschedule-after").await?;
     }
     let http = (!wanted.http.is_empty()).then(|| v1::HttpSettingsChange::from(&wanted.http));
     if http.is_some() {
@@ -116,6 +122,7 @@ async fn update_settings(client: &Client, wanted: SettingsChange) -> Result<v1::
         cert_expiry_ms: wanted.cert_expiry_ms,
         cert_grace_ms: wanted.cert_grace_ms,
         heartbeat_ms: wanted.heartbeat_ms,
+        reschedule_after_ms: wanted.reschedule_after_ms,
         key_rotation_ms: wanted.key_rotation_ms,
         snapshot_interval: wanted.snapshot_interval,
         max_snapshots: wanted.max_snapshots,

@@ -97,7 +97,7 @@ pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
         ServiceTrouble::AwaitsDaemon(reason) => (
             "service-unplaced",
             format!("Service \"{name}\" is {reason}."),
-            "Start swarmd on that node. If the node will not return, remove it.".into(),
+            "Start that host, or swarmd on it. If the node will not return, remove it.".into(),
         ),
         ServiceTrouble::NodesFull(reason) => unplaced(
             reason,

@@ -73,7 +73,11 @@ pub fn choose<T: Copy>(all: &[(Standing, T)], avoided: &AvoidedNodes) -> Eligibl
     let is_at_least = |one: &Standing, reason: Avoidance| one.avoidance(avoided) >= Some(reason);
     let is_new = is_best(all, |one| one.rank(avoided));
     let keeps_flows = is_best(all, |one| (is_at_least(one, Avoidance::Silent), one.is_drained));
-    let is_readiest = is_best(all, |one| (is_at_least(one, Avoidance::Unreachable), one.readiness.rank()));
+    // The task of a failed host stays ready until it has been replaced.
+    let is_gone = |one: &Standing| {
+        is_at_least(one, if one.is_absent { Avoidance::Silent } else { Avoidance::Unreachable })
+    };
+    let is_readiest = is_best(all, |one| (is_gone(one), one.readiness.rank()));
     let is_live = |one: &Standing| {
         !is_at_least(one, Avoidance::Silent) && one.readiness.rank() < Readiness::Stopping.rank()
     };
@@ -126,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn absent_node_gets_no_new_connections_but_keeps_its_flows_and_names() {
+    fn absent_node_keeps_its_flows_and_names_while_its_host_responds() {
         let node = NodeId::from_random([1; 16]);
         let present = Standing {
             node,
@@ -139,6 +143,10 @@ mod tests {
         let chosen =
             choose(&[(present, 1), (Standing { is_absent: true, ..present }, 2)], &AvoidedNodes::new());
         assert_eq!(chosen, Eligible { new: [1].into(), kept: [1, 2].into(), listed: [1, 2].into() });
+
+        let failed = Standing { node: NodeId::from_random([2; 16]), is_absent: true, ..present };
+        let silent = AvoidedNodes::from([(failed.node, [Silent].into())]);
+        assert_eq!(choose(&[(present, 1), (failed, 2)], &silent).listed, [1]);
     }
 
     #[test]

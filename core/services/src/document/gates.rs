@@ -86,6 +86,7 @@ mod tests {
             (on_container, "must be a service label"),
             (labeled(CANARY_LABEL, "10%"), "number of canaries"),
             (labeled(swarm_model::REGRESSION_CHECK_LABEL, "never"), "expected true or false"),
+            (labeled(swarm_model::RESCHEDULE_AFTER_LABEL, "30"), "expected a duration from 0s to 24h"),
             (hooked(r#"[{"image": "https://me:s3cr3t@a.test/b"}]"#), "step 1: ContainerSpec: the image"),
             (hooked(r#"[{"environment": ["PW={{s3cr3t}}"]}]"#), "step 1: invalid template"),
         ] {

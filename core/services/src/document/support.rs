@@ -14,7 +14,8 @@ use alloc::vec::Vec;
 use swarm_model::typed::yes_or_no;
 use swarm_model::{
     CANARY_LABEL, FailureAction, NETWORK_LABELS, NetworkLabels, NodeProperty, PRE_START_LABEL,
-    REGRESSION_CHECK_LABEL, ROUTE_LABEL_PREFIX, SOCKET_LABEL, has_read_socket, misspelled_network_label,
+    REGRESSION_CHECK_LABEL, RESCHEDULE_AFTER_LABEL, ROUTE_LABEL_PREFIX, SOCKET_LABEL, has_read_socket,
+    misspelled_network_label, parse_reschedule_after,
 };
 use swarm_spec::{
     ContainerSpec, CredentialSpec, Field, INTERFACE_SYSCTLS, Isolation, Mount, MountType, Resources,
@@ -71,7 +72,7 @@ impl Findings {
         findings.check_socket_label(spec);
         findings.check_network_labels(spec);
         findings.check_route_labels(spec);
-        findings.check_gate_labels(spec);
+        findings.check_scheduler_labels(spec);
         if spec.rollback.failure_action == Some(FailureAction::Rollback) {
             findings.warn("RollbackConfig.FailureAction", "a rollback cannot be rolled back");
         }
@@ -125,13 +126,22 @@ impl Findings {
         }
     }
 
-    fn check_gate_labels(&mut self, spec: &ServiceSpec) {
+    fn check_scheduler_labels(&mut self, spec: &ServiceSpec) {
         if let Some(value) =
             spec.labels.get(REGRESSION_CHECK_LABEL).filter(|value| yes_or_no(value).is_none())
         {
             self.reject(&format!("label \"{REGRESSION_CHECK_LABEL}\""), value, "expected true or false");
         }
-        let labels = [PRE_START_LABEL, CANARY_LABEL, REGRESSION_CHECK_LABEL];
+        if let Some(value) =
+            spec.labels.get(RESCHEDULE_AFTER_LABEL).filter(|value| parse_reschedule_after(value).is_none())
+        {
+            self.reject(
+                &format!("label \"{RESCHEDULE_AFTER_LABEL}\""),
+                value,
+                "expected a duration from 0s to 24h, such as 30s",
+            );
+        }
+        let labels = [PRE_START_LABEL, CANARY_LABEL, REGRESSION_CHECK_LABEL, RESCHEDULE_AFTER_LABEL];
         for key in labels.into_iter().filter(|key| !spec.labels.contains_key(*key)) {
             if let Some(value) = spec.task.container.labels.get(key) {
                 self.reject(&format!("container label {key:?}"), value, NOT_A_CONTAINER_LABEL);

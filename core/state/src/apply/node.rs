@@ -8,7 +8,8 @@ use crate::{AdmitNode, NoteEngine, NoteIncarnation, Refusal, RegisterNode, Reply
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use swarm_model::{
-    ManagerInfo, Node, NodeId, NodeState, NodeStatus, Role, SERVICES_LEVEL, SessionId, check_label_limits,
+    ManagerInfo, Node, NodeId, NodeState, NodeStatus, RESCHEDULE_LEVEL, Role, SERVICES_LEVEL, SessionId,
+    check_label_limits,
 };
 
 pub fn check_admission(step: &Step<'_>, admit: &AdmitNode) -> Result<(), Refusal> {
@@ -75,6 +76,7 @@ pub fn insert(step: &mut Step<'_>, admit: &AdmitNode, manager: Option<ManagerInf
         is_cut_off: false,
         tunnel: None,
         announced_stop: false,
+        last_down_ms: 0,
     };
     put(step, node)
 }
@@ -194,6 +196,9 @@ pub fn set_status(
         return Ok(Reply::Done);
     }
     set_state(&mut node, to, message, step.wall_ms);
+    if to == NodeState::Down && step.state.feature_level() >= RESCHEDULE_LEVEL {
+        node.last_down_ms = node.status.since_ms;
+    }
     put(step, node);
     Ok(Reply::Done)
 }

@@ -60,6 +60,7 @@ fn settings_change(params: &v1::UpdateClusterRequest) -> Result<SettingsChange, 
         image_retention_ms: params.image_retention_ms,
         encrypts: params.encrypts,
         encryption_port: params.encryption_port.map(swarm_proto::encryption_port).transpose()?,
+        reschedule_after_ms: params.reschedule_after_ms,
     })
 }
 

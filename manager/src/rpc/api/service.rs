@@ -6,8 +6,8 @@ use super::rollback_help::with_rollback_help;
 use super::service_data::{check_data, check_writers};
 use super::service_gates::{self, check_canary_count, promotion_warning, release_part};
 use super::service_warnings::{
-    cluster_warnings, older_nodes_warning, private_alias_warnings, site_gap_warning, spec_warnings,
-    unchecked_warning,
+    cluster_warnings, older_managers_warning, older_nodes_warning, private_alias_warnings, site_gap_warning,
+    spec_warnings, unchecked_warning,
 };
 use super::volume::record_existing;
 use super::{certificate_secrets, route_logins, routes};
@@ -136,6 +136,7 @@ fn read_spec(
     accepted.warnings.extend(records.read(|state| check_destination(state, &accepted.spec, previous))?);
     accepted.warnings.extend(spec_warnings(&accepted.spec));
     accepted.warnings.extend(records.read(|state| older_nodes_warning(state, &accepted.spec)));
+    accepted.warnings.extend(records.read(|state| older_managers_warning(state, &accepted.spec)));
     Ok(accepted)
 }
 

@@ -6,8 +6,8 @@ use swarm_deployer::StackScope;
 use swarm_health::name_some;
 use swarm_model::{
     ALLOW_FROM_LABEL, CONTAINER_OPTIONS_LEVEL, Discovery, KEEP_CLIENT_IP_LABEL, MacvlanNetwork,
-    NetworkLabels, NodeState, PREFER_LOCAL_LABEL, PublishMode, Service, ServiceId, StoredSpec, TENANT_LEVEL,
-    UpdateOrder,
+    NetworkLabels, NodeState, PREFER_LOCAL_LABEL, PublishMode, RESCHEDULE_AFTER_LABEL, RESCHEDULE_LEVEL,
+    Service, ServiceId, StoredSpec, TENANT_LEVEL, UpdateOrder,
 };
 use swarm_planner::{Presence, has_witness, why_site_stops};
 use swarm_services::{TaskTemplate, Unchecked, health_check_calls, parse_stored, replica_volume_warning};
@@ -66,6 +66,11 @@ pub fn older_nodes_warning(state: &State, spec: &StoredSpec) -> Option<String> {
             spec.name
         )
     })
+}
+
+pub fn older_managers_warning(state: &State, spec: &StoredSpec) -> Option<String> {
+    (spec.labels.contains_key(RESCHEDULE_AFTER_LABEL) && state.feature_level() < RESCHEDULE_LEVEL)
+        .then(|| format!("an older manager that becomes the leader ignores label \"{RESCHEDULE_AFTER_LABEL}\"; upgrade all managers"))
 }
 
 /// A warning for each alias that the change makes private.
