@@ -13,6 +13,8 @@ pub struct GracePeriods {
     pub down: Duration,
     /// Added for a node whose manager has lost its path to the leader. That manager ends its sessions only after a while.
     pub stranded: Duration,
+    /// Is left of either period when others cannot reach an orphaned node. No manager has counted the heartbeats that it missed.
+    pub orphaned: Duration,
 }
 
 impl GracePeriods {
@@ -55,6 +57,8 @@ pub struct Contacts<'a> {
     pub unreachable: &'a BTreeSet<NodeId>,
     /// Nodes that have their session with a manager that runs, but has no path to the leader.
     pub stranded: &'a BTreeSet<NodeId>,
+    /// Nodes that had their session with a manager that no longer responds to the leader, such as that manager's own node.
+    pub orphaned: &'a BTreeSet<NodeId>,
 }
 
 /// A node that has to change its state.
@@ -69,7 +73,7 @@ impl Liveness {
     pub fn state_changes(
         &mut self,
         nodes: impl Iterator<Item = (NodeId, StateSince)>,
-        Contacts { served, unreachable, stranded }: Contacts<'_>,
+        Contacts { served, unreachable, stranded, orphaned }: Contacts<'_>,
         now: Instant,
         graces: GracePeriods,
     ) -> Vec<StateChange> {
@@ -83,7 +87,9 @@ impl Liveness {
             let since = self.unserved_since(node, current, now);
             let grace = if next == NodeState::Down { graces.down } else { graces.unknown };
             let grace = if stranded.contains(&node) { grace + graces.stranded } else { grace };
-            if unreachable.contains(&node) || now.saturating_duration_since(since) >= grace {
+            let shortened = if orphaned.contains(&node) { graces.orphaned } else { Duration::ZERO };
+            let grace = if unreachable.contains(&node) { grace.min(shortened) } else { grace };
+            if now.saturating_duration_since(since) >= grace {
                 changes.push(StateChange { node, state: next });
             }
             unserved.insert(node, UnservedNode { recorded: current, grace_began: since });
@@ -118,7 +124,11 @@ mod tests {
         unknown: Duration::from_secs(4),
         down: Duration::from_secs(6),
         stranded: Duration::from_secs(9),
+        orphaned: Duration::from_secs(3),
     };
+    static NONE: BTreeSet<NodeId> = BTreeSet::new();
+    const NOBODY: Contacts<'_> =
+        Contacts { served: &NONE, unreachable: &NONE, stranded: &NONE, orphaned: &NONE };
 
     fn node(number: u8) -> NodeId {
         NodeId::from_random([number; 16])
@@ -127,9 +137,7 @@ mod tests {
     #[test]
     fn stranded_node_gets_time_to_find_another_manager() {
         let start = Instant::now();
-        let nobody = BTreeSet::new();
-        let contacts =
-            Contacts { served: &nobody, unreachable: &nobody, stranded: &BTreeSet::from([node(1)]) };
+        let contacts = Contacts { stranded: &BTreeSet::from([node(1)]), ..NOBODY };
         let mut liveness = Liveness::default();
         let unknown_after = [0, 4, 12, 13].map(|seconds| {
             let nodes =
@@ -142,6 +150,19 @@ mod tests {
     }
 
     #[test]
+    fn unreachable_manager_keeps_the_time_for_its_missed_heartbeats() {
+        let start = Instant::now();
+        let first = BTreeSet::from([node(1)]);
+        let contacts = Contacts { unreachable: &first, orphaned: &first, ..NOBODY };
+        let mut liveness = Liveness::default();
+        let changes = [0, 2, 3].map(|seconds| {
+            let nodes = [(node(1), current(NodeState::Ready, 0))].into_iter();
+            liveness.state_changes(nodes, contacts, start + Duration::from_secs(seconds), GRACE).len()
+        });
+        assert_eq!(changes, [0, 0, 1]);
+    }
+
+    #[test]
     fn slow_election_lengthens_only_the_first_grace_period() {
         let seconds = Duration::from_secs;
         let down = |since, delay| GRACE.after_election(seconds(since), seconds(delay)).down;
@@ -150,15 +171,11 @@ mod tests {
 
     #[test]
     fn node_without_a_session_becomes_unknown_and_then_down() {
-        let (mut liveness, start, nobody) = (Liveness::default(), Instant::now(), BTreeSet::new());
+        let mut liveness = Liveness::default();
+        let start = Instant::now();
         let mut changes = |state, seconds| {
             let now = start + Duration::from_secs(seconds);
-            liveness.state_changes(
-                [(node(1), current(state, 1))].into_iter(),
-                Contacts { served: &nobody, unreachable: &nobody, stranded: &BTreeSet::new() },
-                now,
-                GRACE,
-            )
+            liveness.state_changes([(node(1), current(state, 1))].into_iter(), NOBODY, now, GRACE)
         };
         assert_eq!(changes(NodeState::Ready, 0), []);
         assert_eq!(changes(NodeState::Ready, 3), []);
@@ -176,18 +193,12 @@ mod tests {
     /// Regression: a node that came back and was lost again at once became Down without a grace period.
     #[test]
     fn node_that_came_back_briefly_has_a_full_grace_period() {
-        let (mut liveness, start, nobody) = (Liveness::default(), Instant::now(), BTreeSet::new());
+        let mut liveness = Liveness::default();
+        let start = Instant::now();
         let mut changes = |since_ms, seconds| {
             let now = start + Duration::from_secs(seconds);
             let unknown = current(NodeState::Unknown, since_ms);
-            liveness
-                .state_changes(
-                    [(node(1), unknown)].into_iter(),
-                    Contacts { served: &nobody, unreachable: &nobody, stranded: &BTreeSet::new() },
-                    now,
-                    GRACE,
-                )
-                .len()
+            liveness.state_changes([(node(1), unknown)].into_iter(), NOBODY, now, GRACE).len()
         };
         assert_eq!([changes(1, 0), changes(1, 6)], [0, 1]);
         assert_eq!([changes(2, 7), changes(2, 12), changes(2, 13)], [0, 0, 1]);
@@ -201,7 +212,7 @@ mod tests {
             let now = start + Duration::from_secs(seconds);
             liveness.state_changes(
                 [(node(1), current(NodeState::Ready, 1))].into_iter(),
-                Contacts { served, unreachable: &BTreeSet::new(), stranded: &BTreeSet::new() },
+                Contacts { served, ..NOBODY },
                 now,
                 GRACE,
             )
@@ -220,12 +231,7 @@ mod tests {
         let first = BTreeSet::from([node(1)]);
         let mut changes = |state, served| {
             let nodes = [(node(1), current(state, 1)), (node(2), current(state, 1))].into_iter();
-            liveness.state_changes(
-                nodes,
-                Contacts { served, unreachable: &first, stranded: &BTreeSet::new() },
-                now,
-                GRACE,
-            )
+            liveness.state_changes(nodes, Contacts { served, unreachable: &first, ..NOBODY }, now, GRACE)
         };
         assert_eq!(changes(NodeState::Ready, &first), []);
         let change_to = |state| [StateChange { node: node(1), state }];
@@ -237,20 +243,13 @@ mod tests {
 
     #[test]
     fn pending_and_disconnected_nodes_keep_their_state() {
-        let (mut liveness, start, nobody) = (Liveness::default(), Instant::now(), BTreeSet::new());
+        let mut liveness = Liveness::default();
+        let start = Instant::now();
         let nodes =
             [(node(1), current(NodeState::Pending, 1)), (node(2), current(NodeState::Disconnected, 1))];
         for seconds in 0..20 {
             let now = start + Duration::from_secs(seconds);
-            assert_eq!(
-                liveness.state_changes(
-                    nodes.into_iter(),
-                    Contacts { served: &nobody, unreachable: &nobody, stranded: &BTreeSet::new() },
-                    now,
-                    GRACE
-                ),
-                []
-            );
+            assert_eq!(liveness.state_changes(nodes.into_iter(), NOBODY, now, GRACE), []);
         }
     }
 }

@@ -71,6 +71,10 @@ const UNKNOWN_AFTER: u32 = 1;
 const DOWN_AFTER: u32 = 2;
 /// Heartbeats for which a manager without a path to the leader may keep its sessions, plus the time to find another.
 const STRANDED_FOR: u32 = 10;
+/// A session lasts for at least this many heartbeats after its node has fallen silent.
+const SESSION_LASTS: u32 = 2;
+/// Other nodes need about this long to report a silent node.
+const REPORT_DELAY: Duration = Duration::from_secs(3);
 /// Time to forward reports to the leader. This manager updates its own nodes whether or not that succeeds.
 const FORWARD_DEADLINE: Duration = Duration::from_millis(300);
 /// Proposals that one round makes in parallel. A lost manager may leave a thousand nodes without a session.
@@ -169,6 +173,7 @@ impl Rounds {
             unknown: ctx.peers.links.deadline(heartbeat * UNKNOWN_AFTER, 4),
             down: ctx.peers.links.deadline(heartbeat * DOWN_AFTER, 8),
             stranded: heartbeat * STRANDED_FOR + ctx.raft.timing().election_delay() * 2,
+            orphaned: (heartbeat * SESSION_LASTS).saturating_sub(REPORT_DELAY),
         };
         let since_election =
             self.elected_at.filter(|_| self.leads).map_or(Duration::MAX, |time| time.elapsed());
@@ -182,12 +187,19 @@ impl Rounds {
                 nodes().filter(|node| view.is_served(ctx, state, node)).map(|node| node.id).collect();
             let stranded: BTreeSet<NodeId> =
                 nodes().filter(|node| view.is_stranded(state, node)).map(|node| node.id).collect();
+            let orphaned: BTreeSet<NodeId> =
+                nodes().filter(|node| view.is_orphaned(state, node)).map(|node| node.id).collect();
             let states = nodes().map(|node| {
                 (node.id, StateSince { state: node.status.state, since_ms: node.status.since_ms })
             });
             self.liveness.state_changes(
                 states,
-                Contacts { served: &served, unreachable: &unreachable, stranded: &stranded },
+                Contacts {
+                    served: &served,
+                    unreachable: &unreachable,
+                    stranded: &stranded,
+                    orphaned: &orphaned,
+                },
                 Instant::now(),
                 grace_periods,
             )
@@ -246,6 +258,12 @@ impl ManagerView {
             return ctx.replica.sessions().holds(node.id);
         }
         node.status.state == NodeState::Ready && self.heard.contains(&session.manager)
+    }
+
+    fn is_orphaned(&self, state: &State, node: &Node) -> bool {
+        state
+            .session(&node.id)
+            .is_some_and(|session| session.manager != self.me && !self.heard.contains(&session.manager))
     }
 
     fn is_stranded(&self, state: &State, node: &Node) -> bool {
