@@ -30,6 +30,9 @@ impl World {
         if !self.has_releases() && self.percent(6) {
             self.random_gate_action()?;
         }
+        if self.state.has_slots() {
+            self.pause_and_resume_hosts()?;
+        }
         let is_new_leader = self.percent(2);
         if is_new_leader {
             self.note("new leader".into());
@@ -246,21 +249,13 @@ impl World {
                 host.restart_daemon();
                 ("restarts its daemon", None)
             }
-            40..70 => (
-                "is cut off",
-                Some(Command::SetNodeStatus {
-                    node,
-                    state: NodeState::Down,
-                    message: String::new(),
-                    session: None,
-                }),
-            ),
+            40..70 => return self.cut_off(number),
             70..85 if host.is_connected => ("leaves", Some(Command::LeaveNode { node })),
             _ => ("is removed", Some(Command::RemoveNode { node, force: true })),
         };
-        if let Some(command) = &command {
-            host.is_member = matches!(command, Command::SetNodeStatus { .. });
-            if host.is_connected && !host.is_member {
+        if command.is_some() {
+            host.is_member = false;
+            if host.is_connected {
                 host.assign(Default::default());
             }
             host.is_connected = false;

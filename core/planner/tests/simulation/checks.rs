@@ -153,6 +153,7 @@ impl World {
         let is_stopped_by_plan = before.wanted && !task.wanted && matches!(command, Command::ChangeTasks(_));
         if is_stopped_by_plan && task.is_running() && !service.spec.mode.is_job() {
             self.check_site_stop(service, task, state)?;
+            self.check_replacement_is_ready(service, task, state)?;
             self.check_stop(service, task, state)
         } else {
             Ok(())

@@ -8,6 +8,8 @@ use swarm_model::{AssignedTask, FailureReason, Headroom, JobOrigin, NodeId, Serv
 use swarm_services::{Action, Container, ContainerState, ExitCause, Health, TaskHistory, TaskTemplate};
 
 const PULL_MS: u64 = 1_500;
+/// On h1, a healthy server needs this long to become ready.
+const SLOW_START_MS: u64 = 10_000;
 const STOP_MS: u64 = 2_000;
 const RECHECK_DATA: Duration = Duration::from_secs(2);
 
@@ -21,6 +23,7 @@ pub struct SimContainer {
     pub image: String,
     pub data: Data,
     pub started_ms: u64,
+    ready_ms: u64,
     /// When it exits, and with which code.
     pub exit: Option<(u64, i32)>,
     /// True if the managers could not reach it at some time, so that they may have replaced it without waiting.
@@ -46,6 +49,8 @@ pub struct Host {
     pub node: NodeId,
     pub is_member: bool,
     pub is_connected: bool,
+    /// Set while it is cut off for only a few seconds.
+    pub returns_ms: Option<u64>,
     pub daemon_restarts: u32,
     /// When each image is, or will be, on the host.
     images: BTreeMap<String, u64>,
@@ -73,6 +78,7 @@ impl Host {
             node,
             is_member: true,
             is_connected: true,
+            returns_ms: None,
             daemon_restarts: 0,
             images,
             containers,
@@ -174,6 +180,7 @@ impl Host {
                                     image: image.clone(),
                                     data,
                                     started_ms: now_ms,
+                                    ready_ms: now_ms + start_ms(self.number, behavior),
                                     exit: behavior
                                         .exit(self.number)
                                         .map(|(after_ms, code)| (now_ms + after_ms, code)),
@@ -192,9 +199,14 @@ impl Host {
             }
         }
         let exits = self.containers.values().filter_map(|container| container.exit).map(|(at_ms, _)| at_ms);
-        self.due_ms = exits.filter(|at_ms| *at_ms > now_ms).chain(due).min();
+        let starts = self.containers.values().map(|container| container.ready_ms);
+        self.due_ms = exits.chain(starts).filter(|at_ms| *at_ms > now_ms).chain(due).min();
         attempts
     }
+}
+
+fn start_ms(host: usize, behavior: Behavior) -> u64 {
+    if host == 1 && behavior == Behavior::Serves { SLOW_START_MS } else { 0 }
 }
 
 /// One host has memory for a single further task, and one for none.
@@ -205,6 +217,7 @@ fn headroom(host: usize) -> Headroom {
 fn inspect(container: &SimContainer, now_ms: u64) -> Container {
     let state = match container.exit.filter(|_| !container.is_running(now_ms)) {
         Some((_, exit_code)) => ContainerState::Ended { exit_code, cause: ExitCause::Process },
+        None if now_ms < container.ready_ms => ContainerState::Running(Health::Starting),
         None => ContainerState::Running(Health::Healthy),
     };
     Container {

@@ -1,4 +1,4 @@
-//! Simulates services under random operator actions and faults, and checks the invariants O1 to O13 and R1 to R7 of
+//! Simulates services under random operator actions and faults, and checks the invariants O1 to O14 and R1 to R7 of
 //! `docs/development/invariants.md`.
 //!
 //! The scheduler, the replicated state, the reading of specs and the nodes' restart logic are the real code. Engines, registries, sessions
@@ -14,6 +14,7 @@ mod data;
 mod disk;
 mod drains;
 mod gates;
+mod hiccups;
 mod host;
 mod rebalance;
 mod releases;
@@ -28,7 +29,9 @@ use world::{Checked, World};
 const STEPS: usize = 400;
 
 /// These events must occur in a run of many seeds. Without them, the checks would prove nothing.
-const EXPECTED: [&str; 30] = [
+const EXPECTED: [&str; 32] = [
+    "lost task kept its slot",
+    "lost task outlived the start of its replacement",
     "site replaced side by side",
     "site scaled down by an update",
     "site stopped first for room",

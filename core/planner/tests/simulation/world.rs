@@ -77,6 +77,7 @@ impl World {
             if self.percent(20) { (SLOTS_LEVEL - 1, -1) } else { (FEATURE_LEVEL, self.pick(&[0, 1, 1, 5])) };
         let settings = ClusterSettings {
             task_history,
+            reschedule_after_ms: self.pick(&[0, 0, 0, 8_000]),
             ..ClusterSettings::with_defaults(pools, "fd12:3456:789a::/48".parse().unwrap())
         };
         let first = admission(self.id(), HOSTS, Role::Manager);
