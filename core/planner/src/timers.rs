@@ -10,7 +10,7 @@ use crate::site_findings::SiteFindings;
 use crate::site_trial::SiteTrial;
 use crate::slots::ServiceView;
 use alloc::collections::BTreeMap;
-use swarm_model::{JobRun, Revision, Task, TaskId};
+use swarm_model::{JobRun, Revision, Task, TaskId, TaskStatus};
 
 /// A run may have succeeded while there was no leader. Its nodes get this long to report that to a new one.
 const REPORT_GRACE_MS: u64 = 30_000;
@@ -63,13 +63,16 @@ struct SeenRun {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct RunState {
     is_running: bool,
+    /// Nobody has seen a lost task run, so its watch begins again when its node returns.
+    is_lost: bool,
     since_ms: u64,
     failures: u32,
 }
 
 impl RunState {
-    fn of(task: &Task) -> Self {
-        Self { is_running: task.is_running(), since_ms: task.status.since_ms, failures: task.status.failures }
+    fn of(view: &ServiceView<'_>, task: &Task) -> Self {
+        let TaskStatus { since_ms, failures, .. } = task.status;
+        Self { is_running: task.is_running(), is_lost: view.is_lost(task), since_ms, failures }
     }
 }
 
@@ -98,14 +101,14 @@ impl Timers {
         let is_judged = !view.service.is_good || view.service.is_in_update();
         let monitor_ms = view.service.spec.update.monitor_ms;
         let is_young = |task: &Task| match self.tasks.contains_key(&task.id) {
-            true => self.has_changed(task) || self.until_run_for(task, monitor_ms) != Some(0),
+            true => self.has_changed(view, task) || self.until_run_for(task, monitor_ms) != Some(0),
             false => !task.is_running() || now.wall_ms.saturating_sub(task.status.since_ms) < monitor_ms,
         };
         let slots =
             view.wanted.iter().filter(|slot| is_judged || slot.tasks.len() > 1 || slot.live().any(is_young));
         let is_unproven = |task: &Task| is_judged && task.version == view.service.version && !task.was_good;
         let see = |task: &Task| {
-            let state = RunState::of(task);
+            let state = RunState::of(view, task);
             let seen = match self.tasks.get(&task.id) {
                 Some(seen) if seen.state == state => *seen,
                 Some(_) => Seen { state, at_ms: now.steady_ms, head_start_ms: 0, own_watch_ms: 0 },
@@ -134,8 +137,8 @@ impl Timers {
         &self.site_findings
     }
 
-    fn has_changed(&self, task: &Task) -> bool {
-        self.tasks.get(&task.id).is_some_and(|seen| seen.state != RunState::of(task))
+    fn has_changed(&self, view: &ServiceView<'_>, task: &Task) -> bool {
+        self.tasks.get(&task.id).is_some_and(|seen| seen.state != RunState::of(view, task))
     }
 
     /// The time until a task has been running for `duration_ms`; 0 if it has. `None` if it is not running.

@@ -204,3 +204,17 @@ fn drain_ends_the_wait_for_a_down_node() {
     assert!(cluster.lead());
     assert_eq!(cluster.live(1).len(), 2);
 }
+
+#[test]
+fn time_on_a_down_node_does_not_make_a_version_stable() {
+    let mut cluster = Cluster::new();
+    cluster.create(1, constrained(replicated(1), "node.hostname == h2"));
+    cluster.settle_for_now();
+    cluster.lose(2);
+    cluster.wait(60_000);
+    cluster.connect(2);
+    cluster.lead();
+    cluster.fail(cluster.live(1)[0].id);
+    cluster.lead();
+    assert!(!cluster.service(1).is_good);
+}

@@ -8,8 +8,8 @@ use crate::{Refusal, Reply, ReportTasks, State};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use swarm_model::{
-    ANONYMOUS_VOLUMES_LEVEL, FailedAttempt, NodeId, SAFE_DEFAULTS_LEVEL, ServiceId, SessionId, SlotId, Task,
-    TaskId, TaskState, TaskStatus,
+    ANONYMOUS_VOLUMES_LEVEL, FailedAttempt, NodeId, NodeState, SAFE_DEFAULTS_LEVEL, ServiceId, SessionId,
+    SlotId, Task, TaskId, TaskState, TaskStatus,
 };
 
 pub fn report(step: &mut Step<'_>, report: &ReportTasks) -> Result<Reply, Refusal> {
@@ -77,8 +77,8 @@ fn record_status(step: &mut Step<'_>, id: TaskId, status: &TaskStatus) {
         return;
     }
     let has_ended = status.state.is_final();
-    let ran_ms = step.wall_ms.saturating_sub(before.status.since_ms);
-    let has_run_for_monitor = before.is_running() && ran_ms >= step.state.monitor_ms(&before);
+    let has_run_for_monitor =
+        before.is_running() && attended_ms(step, &before) >= step.state.monitor_ms(&before);
     // One successful run makes a periodic task stable, unless it replaces a server and so should not have exited.
     let has_finished_periodic_run = status.is_periodic() && !before.replaces_server;
     let was_good = before.was_good || has_run_for_monitor || has_finished_periodic_run;
@@ -101,6 +101,17 @@ fn record_status(step: &mut Step<'_>, id: TaskId, status: &TaskStatus) {
     if has_ended {
         trim_history(step, task.service, task.slot_id());
     }
+}
+
+/// How long the task has been in its state. The time in which its node was Down does not count, because the report may be that late.
+fn attended_ms(step: &Step<'_>, task: &Task) -> u64 {
+    let since_ms = task.status.since_ms;
+    let node = step
+        .state
+        .node(&task.node)
+        .filter(|node| node.last_down_ms > since_ms && node.status.state == NodeState::Ready);
+    let down_ms = node.map_or(0, |node| node.status.since_ms.saturating_sub(node.last_down_ms));
+    step.wall_ms.saturating_sub(since_ms).saturating_sub(down_ms)
 }
 
 fn keep_failed_attempt(step: &Step<'_>, task: &mut Task) {
