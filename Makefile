@@ -162,7 +162,7 @@ chaos: full-packages ## run a real cluster under random faults: make chaos SEED=
 	cargo build --locked -p swarmd -p swarmctl
 	CHAOS_SEED=$(SEED) CHAOS_SECONDS=$(or $(SECONDS),300) CUT_OFF_ROUNDS=$(or $(ROUNDS),100) cargo test --locked -p swarm-tests --test chaos -- --nocapture --skip soak::
 
-soak: packages ## let a random operator run a site under faults: make soak SEED=1 MINUTES=45 ONLY="Restore Reboot" (root)
+soak: full-packages ## let a random operator run a site under faults: make soak SEED=1 MINUTES=45 ONLY="Restore Reboot" (root)
 	$(BUILD_TESTS)
 	SOAK_SEED=$(or $(SEED),$$RANDOM) SOAK_MINUTES=$(MINUTES) SOAK_ONLY="$(ONLY)" \
 	  scripts/clippy.sh $(WITH_DOCKER) cargo test --locked --workspace --test chaos soak::site -- --nocapture

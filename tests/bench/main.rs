@@ -29,6 +29,7 @@ mod memory_cap;
 mod names;
 mod networks;
 mod overlay_end;
+mod pauses;
 mod peers;
 mod planning;
 mod policies;
@@ -90,6 +91,7 @@ const GROUPS: &[(&str, &str, Measure)] = &[
         "a lost host, a drained one and an update against Docker's own swarm",
         service_moves::rows,
     ),
+    ("pauses", "a paused host against Docker's own swarm", pauses::rows),
     ("update", "a rolling update with default settings against Docker's own swarm", rolling_update::rows),
     ("images", "a deploy from source against Docker's own swarm with a registry", images::rows),
     ("backups", "the pause, upload and memory of a backup", backups::rows),

@@ -16,7 +16,7 @@ use swarm_tests::docker::{Engine, IMAGE};
 use swarm_tests::{Host, eventually};
 
 const OUR_SOCKET: &str = "/run/swarmd/docker.sock";
-const NETWORK: &str = "services";
+pub const NETWORK: &str = "services";
 /// How often a service's tasks are started, and how often a call is passed on to the engine.
 const TASKS_ROUNDS: usize = 7;
 const PASSED_ON_ROUNDS: usize = 200;

@@ -7,6 +7,12 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 
+#[derive(Debug, Clone, Copy)]
+pub enum Region {
+    Near,
+    Far,
+}
+
 /// The link's processes run in the wire's namespaces, so they exit when the world is removed.
 pub struct RegionLink {
     console: PathBuf,
@@ -16,11 +22,9 @@ impl RegionLink {
     /// Moves these hosts behind the link, which has no delay yet.
     pub fn new(world: &World, far: &[&Host]) -> Result<Self> {
         let dir = world.dir().display();
-        let ports: String =
-            far.iter().map(|host| format!("ip link set p{} master br1; ", host.number)).collect();
         // wirefilter ends with its standard input.
         let script = format!(
-            "set -e; command -v vde_switch wirefilter; ip link add br1 up type bridge mcast_snooping 0; {ports}
+            "set -e; command -v vde_switch wirefilter; ip link add br1 up type bridge mcast_snooping 0;
              ip tuntap add far mode tap; ip link set far master br1 up
              ip tuntap add near mode tap; ip link set near master br0 up
              exec </dev/null >{dir}/vde.log 2>&1
@@ -33,9 +37,24 @@ impl RegionLink {
             .ok()
             .context("cannot make the link (packages vde-switch and vde-wirefilter)")?;
         for host in far {
+            Self::move_host(world, host, Region::Far)?;
             eventually("the link works", || world.wire.sh(&format!("ping -c1 -W1 {}", host.ip))?.ok())?;
         }
         Ok(Self { console: world.dir().join("link") })
+    }
+
+    /// Plugs the host into the region's switch. Both switches forget what is behind the link.
+    pub fn move_host(world: &World, host: &Host, region: Region) -> Result<()> {
+        let switch = match region {
+            Region::Near => "br0",
+            Region::Far => "br1",
+        };
+        let flush = "for link in near far; do ip link set $link type bridge_slave fdb_flush; done";
+        world
+            .wire
+            .sh(&format!("set -e; ip link set p{} master {switch}; {flush}", host.number))?
+            .ok()
+            .map(drop)
     }
 
     pub fn set(&self, round_trip_ms: u64, loss_percent: u64) -> Result<()> {

@@ -15,6 +15,8 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(4);
 /// Longer than the pause of a backup.
 const READ_LIMIT: Duration = Duration::from_secs(8);
 
+const START_TIME: Duration = Duration::from_secs(10);
+
 /// Each open request holds a read lock, so that the program can finish them before it exits.
 static REQUESTS: RwLock<()> = RwLock::new(());
 
@@ -37,6 +39,8 @@ fn migrate() -> Result<()> {
 fn serve() -> Result<()> {
     let stop = SigSet::from(Signal::SIGTERM);
     stop.thread_block()?;
+    #[expect(clippy::disallowed_methods, reason = "the application starts slowly on purpose")]
+    thread::sleep(START_TIME);
     let listener = TcpListener::bind("0.0.0.0:8000")?;
     thread::spawn(move || accept(&listener));
     stop.wait()?;

@@ -4,6 +4,7 @@ use super::server::Server;
 use super::source::install_application;
 use anyhow::{Context, Result, ensure};
 use serde::de::DeserializeOwned;
+use std::sync::Arc;
 use std::time::Duration;
 use swarm_tests::backups::Repository;
 use swarm_tests::docker::Engine;
@@ -12,6 +13,7 @@ use swarm_tests::host::binary;
 use swarm_tests::http::Site;
 use swarm_tests::pebble::Pebble;
 use swarm_tests::project::Project;
+use swarm_tests::regions::RegionLink;
 use swarm_tests::{World, eventually, view};
 
 const MANAGERS: usize = 3;
@@ -46,7 +48,9 @@ impl<'w> Cluster<'w> {
         let ca = Pebble::start(world, CERTIFICATE_LIFETIME)?;
         ca.set_addresses(SITE, &Vec::from_iter(hosts.iter().map(|host| host.ip.as_str())))?;
         let programs = [copy_daemon(world, "a")?, copy_daemon(world, "b")?];
-        let servers = hosts.iter().map(|host| Server::start(world, host, programs.clone()));
+        let link = Arc::new(RegionLink::new(world, &[])?);
+        let servers =
+            hosts.iter().map(|host| Server::start(world, Arc::clone(&link), host, programs.clone()));
         let servers = servers.collect::<Result<_>>()?;
         first.ctl("init --encryption on")?.ok()?;
         for host in &hosts[1..] {

@@ -11,6 +11,8 @@ use std::ops::Range;
 const DETECTION_MS: u64 = 6_000;
 /// The time in which a repaired server serves again.
 const RETURN_MS: u64 = 20_000;
+/// The same after a pause. The server has to learn which tasks have been replaced.
+const RESUME_MS: u64 = 3_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exception {
@@ -36,7 +38,7 @@ pub struct Strike {
 
 impl Strike {
     pub fn harms_containers(&self) -> bool {
-        !matches!(self.harm, Harm::KillDaemon | Harm::StopDaemon | Harm::CutControl)
+        !matches!(self.harm, Harm::KillDaemon | Harm::StopDaemon | Harm::CutControl | Harm::Delay { .. })
     }
 
     fn excuse(&self, request: &Request) -> Option<Exception> {
@@ -46,14 +48,21 @@ impl Strike {
             Harm::Reboot | Harm::Partition if request.server == self.server => {
                 during(start, end + RETURN_MS).then_some(Exception::ServerAway)
             }
-            Harm::Reboot | Harm::Partition => {
+            Harm::Pause if request.server == self.server => {
+                during(start, end + RESUME_MS).then_some(Exception::ServerAway)
+            }
+            Harm::Reboot | Harm::Partition | Harm::Pause => {
                 during(start, start + DETECTION_MS).then_some(Exception::ContainersLost)
             }
             // An engine stops its former containers when it starts.
             Harm::KillEngine => {
                 during(self.repair_ms, end + DETECTION_MS).then_some(Exception::ContainersLost)
             }
-            Harm::KillDaemon | Harm::StopDaemon | Harm::CutControl | Harm::FullDisk { .. } => None,
+            Harm::KillDaemon
+            | Harm::StopDaemon
+            | Harm::CutControl
+            | Harm::Delay { .. }
+            | Harm::FullDisk { .. } => None,
         }
     }
 }

@@ -39,6 +39,12 @@ pub enum Harm {
     StopDaemon,
     KillEngine,
     Reboot,
+    /// Nothing runs on the server, and it responds to no packet.
+    Pause,
+    /// All packets to and from the server are delayed.
+    Delay {
+        round_trip_ms: u64,
+    },
     /// The server reaches no other one, but visitors still reach it.
     Partition,
     /// The same for the control plane only.
@@ -119,19 +125,23 @@ fn action(rng: &mut Rng) -> Action {
 }
 
 fn fault(rng: &mut Rng) -> Fault {
-    let harm = match rng.below(13) {
+    let harm = match rng.below(18) {
         0..3 => Harm::KillDaemon,
         3 => Harm::StopDaemon,
         4..6 => Harm::KillEngine,
         6..8 => Harm::Reboot,
         8..10 => Harm::Partition,
         10 => Harm::CutControl,
+        11..14 => Harm::Pause,
+        14..16 => Harm::Delay { round_trip_ms: one_of(rng, &[80, 250]) },
         _ => Harm::FullDisk { free_mib: one_of(rng, &[0, 8]) },
     };
     let any = Victim::Server(1 + rng.below(SERVERS));
     let victim = one_of(rng, &[Victim::Leader, Victim::Database, any]);
     let longest = one_of(rng, &[3, 15, 15, 45]);
-    Fault { harm, victim, lasts: up_to(rng, longest) }
+    let lasts =
+        if harm == Harm::Pause { Duration::from_secs(1) + up_to(rng, 19) } else { up_to(rng, longest) };
+    Fault { harm, victim, lasts }
 }
 
 fn one_of<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {

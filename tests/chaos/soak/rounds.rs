@@ -129,7 +129,10 @@ impl<'a, 'w> Soak<'a, 'w> {
             Victim::Database => database,
             Victim::Server(number) => number,
         };
-        let keeps_daemon = matches!(harm, Harm::KillEngine | Harm::Partition | Harm::CutControl);
+        let keeps_daemon = matches!(
+            harm,
+            Harm::KillEngine | Harm::Pause | Harm::Delay { .. } | Harm::Partition | Harm::CutControl
+        );
         if server == self.situation.spared && !keeps_daemon {
             match victim {
                 // Otherwise it would lead forever.
@@ -150,9 +153,9 @@ impl<'a, 'w> Soak<'a, 'w> {
         match action {
             Action::Broken(_) | Action::Cancel { .. } => false,
             Action::Drain(server) if server == self.situation.database => false,
-            Action::Deploy(_) | Action::Rollback => {
-                strike.is_none_or(|strike| matches!(strike.harm, Harm::KillDaemon | Harm::StopDaemon))
-            }
+            Action::Deploy(_) | Action::Rollback => strike.is_none_or(|strike| {
+                matches!(strike.harm, Harm::KillDaemon | Harm::StopDaemon | Harm::Delay { .. })
+            }),
             _ => strike.is_none(),
         }
     }

@@ -3,9 +3,11 @@
 use super::plan::Harm;
 use anyhow::Result;
 use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use swarm_tests::docker::Engine;
 use swarm_tests::poll::pause;
+use swarm_tests::regions::{Region, RegionLink};
 use swarm_tests::{Host, World};
 
 /// The daemon's state and the engine's data share this file system.
@@ -15,6 +17,7 @@ const RESTART_DELAY: Duration = Duration::from_secs(2);
 
 pub struct Server<'w> {
     world: &'w World,
+    link: Arc<RegionLink>,
     pub host: &'w Host,
     pub engine: Engine<'w>,
     /// The installed daemon, and that of the next upgrade. Locked during a fault or an upgrade.
@@ -22,7 +25,12 @@ pub struct Server<'w> {
 }
 
 impl<'w> Server<'w> {
-    pub fn start(world: &'w World, host: &'w Host, programs: [String; 2]) -> Result<Self> {
+    pub fn start(
+        world: &'w World,
+        link: Arc<RegionLink>,
+        host: &'w Host,
+        programs: [String; 2],
+    ) -> Result<Self> {
         let state = host.state_dir().display().to_string();
         let data = Engine::data_root(host, world.dir()).display().to_string();
         host.sh(&format!(
@@ -33,7 +41,7 @@ impl<'w> Server<'w> {
         .ok()?;
         let engine = Engine::start_on(host, world.dir())?;
         host.start_program(&programs[0])?;
-        Ok(Self { world, host, engine, programs: Mutex::new(programs) })
+        Ok(Self { world, link, host, engine, programs: Mutex::new(programs) })
     }
 
     pub fn upgrade(&self) -> Result<()> {
@@ -50,6 +58,7 @@ impl<'w> Server<'w> {
         self.begin(harm)?;
         match harm {
             Harm::FullDisk { .. } => self.supervise(&programs[0], lasts),
+            Harm::Pause => self.host.space.pause(lasts)?,
             _ => pause(lasts),
         }
         self.repair(harm, &programs[0])?;
@@ -62,6 +71,11 @@ impl<'w> Server<'w> {
             Harm::StopDaemon => self.host.stop(),
             Harm::KillEngine => self.engine.kill(),
             Harm::Reboot => self.engine.cut_power(),
+            Harm::Pause => Ok(()),
+            Harm::Delay { round_trip_ms } => {
+                self.link.set(round_trip_ms, 0)?;
+                RegionLink::move_host(self.world, self.host, Region::Far)
+            }
             Harm::Partition => self.drop_packets(""),
             Harm::CutControl => self.drop_packets("meta l4proto tcp"),
             Harm::FullDisk { free_mib } => self.fill_disk(free_mib),
@@ -76,6 +90,13 @@ impl<'w> Server<'w> {
                 self.host.reconnect()?;
                 self.host.start_program(program)?;
                 self.engine.start(&[])
+            }
+            Harm::Pause => Ok(()),
+            Harm::Delay { .. } => {
+                self.link.set(0, 0)?;
+                // Packets that are still on their way would teach the switches the former place again.
+                pause(Duration::from_millis(500));
+                RegionLink::move_host(self.world, self.host, Region::Near)
             }
             Harm::Partition | Harm::CutControl => {
                 self.world.wire.sh("nft delete table bridge cut")?.ok().map(drop)

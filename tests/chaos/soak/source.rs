@@ -143,7 +143,7 @@ services:
   api:
     <<: *app
     ports: ['{PORT}:8000']
-    healthcheck: {{test: [CMD, /app, check], interval: 2s}}
+    healthcheck: {{test: [CMD, /app, check], interval: 2s, start_period: 15s}}
     deploy: {{replicas: 2}}
   {database}: {{{postgres}, environment: {{SETTING: {database_setting}}},
     networks: {{default: {{aliases: [postgres]}}}}}}
