@@ -29,6 +29,7 @@ mod encrypted;
 mod engine_images;
 mod engine_ipv6;
 mod engine_mounts;
+mod engine_resolvers;
 mod engine_service_options;
 mod engine_settings;
 mod engine_standby;

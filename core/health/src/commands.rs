@@ -387,6 +387,10 @@ pub fn stop_job(service: &str) -> String {
     format!("swarmctl job stop {service}")
 }
 
+pub fn replace_tasks(service: &str) -> String {
+    format!("swarmctl service update --force {service}")
+}
+
 pub fn roll_service_back(service: &str) -> String {
     format!("swarmctl service rollback {service}")
 }

@@ -48,6 +48,7 @@ mod report;
 pub mod sandbox;
 pub mod sites;
 mod socket_mount;
+mod task_resolvers;
 #[cfg(test)]
 mod tests;
 pub mod trace;
@@ -83,6 +84,7 @@ pub use recovery::RestartedTask;
 pub use report::accept_report;
 pub use socket_mount::outdated_socket_mount;
 pub use swarm_model::{ClusterFinding, Finding, NodeRef, Severity};
+pub use task_resolvers::TaskResolvers;
 pub use two_managers::two_managers;
 
 /// The first feature level at which nodes check themselves, and respond to requests from managers.

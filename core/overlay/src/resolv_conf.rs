@@ -8,7 +8,7 @@ use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use serde::{Deserialize, Serialize};
 
 /// The C library ignores further servers.
-const MAX_SERVERS: usize = 3;
+pub(crate) const MAX_SERVERS: usize = 3;
 const DEFAULT_TIMEOUT_S: u64 = 5;
 const MAX_TIMEOUT_S: u64 = 30;
 const DEFAULT_ATTEMPTS: u64 = 2;
@@ -78,6 +78,11 @@ impl ResolvConf {
             conf.servers.push(NameServer { ip: Ipv4Addr::LOCALHOST.into(), zone: None });
         }
         conf
+    }
+
+    /// The addresses of the servers that the file names.
+    pub fn named_servers(&self) -> Vec<IpAddr> {
+        self.servers.iter().filter(|_| self.names_servers).map(|server| server.ip).collect()
     }
 
     fn read_line(&mut self, keyword: &str, values: &str) {
@@ -160,7 +165,7 @@ fn number_up_to(text: &str, limit: u64) -> u64 {
     digits.parse().unwrap_or(limit).clamp(1, limit)
 }
 
-fn parse_server(text: &str) -> Option<NameServer> {
+pub(crate) fn parse_server(text: &str) -> Option<NameServer> {
     if let Some(ip) = parse_ipv4(text) {
         return Some(NameServer { ip: ip.into(), zone: None });
     }

@@ -225,6 +225,9 @@ pub struct HostConfig {
     pub network_mode: String,
     #[serde(deserialize_with = "null_as_default")]
     pub log_config: LogConfig,
+    /// The servers of `--dns`, without those of the engine's own setting.
+    #[serde(deserialize_with = "null_as_default")]
+    pub dns: Vec<String>,
 }
 
 /// Includes the engine's defaults.
@@ -311,6 +314,7 @@ pub struct EngineNetwork {
     pub name: String,
     pub driver: String,
     pub attachable: bool,
+    pub internal: bool,
     /// True if it only holds settings for other networks.
     pub config_only: bool,
     /// `None` before Docker 28.

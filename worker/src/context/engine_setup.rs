@@ -1,6 +1,7 @@
 //! The settings and networks of the Docker engine, which the checks of this node examine.
 
 use ipnet::IpNet;
+use std::collections::BTreeSet;
 use swarm_engine::DRIVER;
 use swarm_engine::api::EngineNetwork;
 use swarm_engine::client::DockerClient;
@@ -12,6 +13,8 @@ pub(crate) struct EngineSetup {
     pub(crate) docker: DockerClient,
     pub(crate) info: EngineInfo,
     pub(crate) own_networks: Vec<DockerNetwork>,
+    /// The IDs of all networks that are not internal.
+    pub(crate) external_networks: BTreeSet<String>,
     /// `None` if the network exists and is not a bridge.
     pub(crate) gateway: Option<EngineGateway>,
     pub(crate) cluster_networks: Vec<ClusterNetwork>,
@@ -26,10 +29,12 @@ impl EngineSetup {
         wanted: &[&Network],
     ) -> Self {
         let own = existing.iter().filter(|network| network.driver != DRIVER);
+        let external = existing.iter().filter(|network| !network.internal);
         Self {
             docker: docker.clone(),
             info: info.clone(),
             own_networks: own.map(docker_network).collect(),
+            external_networks: external.map(|network| network.id.clone()).collect(),
             gateway: gateway(existing),
             cluster_networks: wanted.iter().copied().map(cluster_network).collect(),
         }

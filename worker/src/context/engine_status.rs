@@ -31,6 +31,8 @@ pub(crate) struct EngineStatus {
     pub(crate) last_check: watch::Sender<u64>,
     /// True while there is an engine whose containers can join the cluster's networks.
     is_served: AtomicBool,
+    /// Whether the engine gives containers other resolvers than the host's; `None` if that is unknown.
+    pub(crate) has_dns_setting: Mutex<Option<bool>>,
     setup: Mutex<Option<Arc<EngineSetup>>>,
     /// Wakes the task that isolates the engine's gateway bridge.
     pub(crate) new_setup: Notify,

@@ -1,5 +1,6 @@
 //! Holds the state that the worker's tasks and operations share, grouped by subject.
 
+pub(crate) mod copied_resolvers;
 pub mod edge_status;
 pub mod engine_setup;
 pub mod engine_status;

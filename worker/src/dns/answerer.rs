@@ -1,12 +1,12 @@
 //! Answers the queries of one sandbox, from any transport.
 
-use super::forward::{ForwardTo, MAX_QUERIES_PER_SANDBOX};
-use super::message::{ClientQuery, QueryAction, Transport, answer_query, failure};
+use super::forward::{EngineClient, ForwardTo, MAX_QUERIES_PER_SANDBOX};
+use super::message::{ClientQuery, QueryAction, Transport, answer_query, asked_name, failure};
 use super::service::NameService;
 use super::turns::Turns;
 use std::sync::Arc;
 use swarm_model::SandboxId;
-use swarm_overlay::dns::Questioner;
+use swarm_overlay::dns::{Directory, Questioner};
 use tokio::sync::Semaphore;
 
 pub(crate) struct Answerer {
@@ -55,21 +55,28 @@ impl Answerer {
     }
 
     pub(super) async fn forward(&self, query: ClientQuery<'_>) -> Option<Vec<u8>> {
-        match self.next_server() {
+        match self.next_server(query) {
             Some(server) => self.service.forwarder.ask(query, &self.free_slots, &server).await,
             None => failure(query.bytes),
         }
     }
 
-    fn next_server(&self) -> Option<ForwardTo> {
+    fn next_server(&self, query: ClientQuery<'_>) -> Option<ForwardTo> {
+        let resolvers = self.service.forwarder.resolvers.last_named();
         let directory = self.service.directory.read();
         let leads_outside = directory.lead_outside(directory.host().networks(self.sandbox));
+        let Some(engine) = self.engine(&directory, leads_outside) else {
+            return leads_outside.then_some(ForwardTo::Host);
+        };
+        let order = directory.forward_order(self.sandbox, &asked_name(query.bytes), &resolvers.named);
+        Some(ForwardTo::Engine(engine, order))
+    }
+
+    fn engine(&self, directory: &Directory, leads_outside: bool) -> Option<EngineClient> {
         if let Some(server) = self.service.engines.lock().get(&self.sandbox) {
-            return Some(ForwardTo::Engine { server: server.clone(), leads_outside });
+            return Some(EngineClient::Docker { server: server.clone(), leads_outside });
         }
-        let aardvark =
-            directory.host().podman_networks(self.sandbox).and_then(|networks| networks.forwarder());
-        let client = aardvark.and_then(|ip| self.service.aardvarks.lock().get(&(self.sandbox, ip)).cloned());
-        client.map(ForwardTo::Aardvark).or(leads_outside.then_some(ForwardTo::Host))
+        let aardvark = directory.host().podman_networks(self.sandbox)?.forwarder()?;
+        self.service.aardvarks.lock().get(&(self.sandbox, aardvark)).cloned().map(EngineClient::Aardvark)
     }
 }

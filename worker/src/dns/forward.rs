@@ -18,8 +18,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+use swarm_overlay::dns::ForwardOrder;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// The maximum number of queries of all sandboxes at a time. The limit exists because each query costs memory. Sockets
 /// are shared ([`super::pool`]).
@@ -29,15 +30,36 @@ const MAX_QUERIES: usize = 16_384;
 pub(crate) const MAX_QUERIES_PER_SANDBOX: usize = MAX_QUERIES / 2;
 /// How long to wait for a server that has not answered recently, in case it works again.
 const SILENT_PATIENCE: Duration = Duration::from_millis(100);
+/// How long an engine with outdated resolvers gets for a name that may be its own.
+const ENGINE_PATIENCE: Duration = Duration::from_millis(200);
 
 /// The server for names that are not ours.
 pub(super) enum ForwardTo {
     /// The host's resolvers, if a network of the sandbox leads to the external network.
     Host,
-    /// The container engine's server in that namespace. The engine decides what it forwards.
-    Engine { server: Arc<EngineServer>, leads_outside: bool },
+    /// A container's engine, or the host's resolvers in its place.
+    Engine(EngineClient, ForwardOrder),
+}
+
+pub(super) enum EngineClient {
+    /// Docker's server in that namespace. The engine decides what it forwards.
+    Docker { server: Arc<EngineServer>, leads_outside: bool },
     /// Podman's server.
     Aardvark(Arc<AardvarkClient>),
+}
+
+impl EngineClient {
+    async fn ask(&self, query: ClientQuery<'_>) -> Option<Vec<u8>> {
+        match self {
+            Self::Docker { server, leads_outside } => server.ask(query, *leads_outside).await,
+            Self::Aardvark(client) => client.ask(query).await,
+        }
+    }
+
+    /// `None` unless a final answer comes within [`ENGINE_PATIENCE`].
+    async fn ask_briefly(&self, query: ClientQuery<'_>) -> Option<Vec<u8>> {
+        timeout(ENGINE_PATIENCE, self.ask(query)).await.ok()?.filter(|answer| is_final(answer))
+    }
 }
 
 pub(crate) struct Forwarder {
@@ -74,15 +96,21 @@ impl Forwarder {
         if used_by_sandbox > self.free_slots.available_permits() {
             return failure(query.bytes);
         }
-        match forward_to {
-            ForwardTo::Host => self.ask_host(query).await,
-            ForwardTo::Aardvark(client) => client.ask(query).await,
-            ForwardTo::Engine { server, leads_outside } => server.ask(query, *leads_outside).await,
-        }
+        let upstreams = match forward_to {
+            ForwardTo::Host => self.resolvers.upstreams(),
+            ForwardTo::Engine(engine, ForwardOrder::Engine) => return engine.ask(query).await,
+            ForwardTo::Engine(engine, ForwardOrder::EngineThenHost) => {
+                match engine.ask_briefly(query).await {
+                    Some(answer) => return Some(answer),
+                    None => self.resolvers.last_named(),
+                }
+            }
+            ForwardTo::Engine(_, ForwardOrder::Host) => self.resolvers.last_named(),
+        };
+        self.ask_host(query, &upstreams).await
     }
 
-    async fn ask_host(&self, query: ClientQuery<'_>) -> Option<Vec<u8>> {
-        let upstreams = self.resolvers.upstreams();
+    async fn ask_host(&self, query: ClientQuery<'_>, upstreams: &Upstreams) -> Option<Vec<u8>> {
         let first = if upstreams.rotates { self.turn.fetch_add(1, Ordering::Relaxed) } else { 0 };
         let count = upstreams.servers.len().max(1);
         // One round asks every server once, beginning with the server `first`.
@@ -97,7 +125,7 @@ impl Forwarder {
                 break;
             }
             lookup.waiting.push(async move { (number, server.ask(query.bytes, query.transport).await) });
-            let (now, patience) = (Instant::now(), patience(&upstreams, server));
+            let (now, patience) = (Instant::now(), patience(upstreams, server));
             let is_cut_short = patience < server.patience();
             if is_cut_short {
                 final_deadline = now + server.patience();

@@ -48,7 +48,7 @@ impl Forwarder {
     /// because this host then works without resolvers.
     pub(crate) async fn ask_resolvers(&self) -> Vec<Resolver> {
         let upstreams = self.resolvers.upstreams();
-        if !upstreams.are_named {
+        if upstreams.named.is_empty() {
             // The C library asks 127.0.0.1 then, and so do the lookups of sandboxes.
             let silent = Resolver { address: "127.0.0.1".into(), answers: false };
             return if self.is_unanswered() { vec![silent] } else { Vec::new() };

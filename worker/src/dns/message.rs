@@ -84,6 +84,14 @@ pub(crate) fn answer_query(
     }
 }
 
+/// The name that a query asks for, in lower case and without the last dot. Empty if it is not plain text.
+pub(super) fn asked_name(bytes: &[u8]) -> String {
+    let query = Message::from_vec(bytes).ok();
+    let question = query.as_ref().and_then(|query| query.queries.first());
+    let mut text = [0u8; MAX_NAME + 1];
+    question.and_then(|question| lookup_text(&question.name, &mut text)).unwrap_or_default().to_owned()
+}
+
 fn kind(record_type: RecordType) -> Kind {
     match record_type {
         RecordType::A => Kind::A,

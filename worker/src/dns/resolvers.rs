@@ -3,6 +3,7 @@
 use super::upstream::Upstream;
 use crate::files::bounded::read_beginning;
 use parking_lot::Mutex;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,8 +24,8 @@ pub(super) struct Upstreams {
     pub(super) text: Vec<u8>,
     /// In the order in which they are asked; never empty.
     pub(super) servers: Vec<Upstream>,
-    /// See [`ResolvConf::names_servers`].
-    pub(super) are_named: bool,
+    /// See [`ResolvConf::named_servers`].
+    pub(super) named: Vec<IpAddr>,
     /// How many rounds are made if no server answers.
     pub(super) attempts: u64,
     /// If set, each query begins with the next server (`options rotate`).
@@ -36,6 +37,8 @@ pub(super) struct Upstreams {
 struct Cached {
     checked_at: Instant,
     upstreams: Arc<Upstreams>,
+    /// The last version that named servers.
+    last_named: Option<Arc<Upstreams>>,
 }
 
 impl Resolvers {
@@ -49,12 +52,23 @@ impl Resolvers {
             return cached.upstreams.clone();
         }
         let text = read_beginning(&self.path).unwrap_or_else(|_| self.copy.lock().clone());
-        let upstreams = match cached.take() {
-            Some(before) if before.upstreams.text == text => before.upstreams,
+        let upstreams = match &*cached {
+            Some(before) if before.upstreams.text == text => before.upstreams.clone(),
             _ => Arc::new(Upstreams::of(text)),
         };
-        *cached = Some(Cached { checked_at: Instant::now(), upstreams: upstreams.clone() });
+        let last_named = if upstreams.named.is_empty() {
+            cached.take().and_then(|before| before.last_named)
+        } else {
+            Some(upstreams.clone())
+        };
+        *cached = Some(Cached { checked_at: Instant::now(), upstreams: upstreams.clone(), last_named });
         upstreams
+    }
+
+    /// Like [`Self::upstreams`], but keeps the last servers while the file is missing or empty, as a container engine does.
+    pub(super) fn last_named(&self) -> Arc<Upstreams> {
+        let current = self.upstreams();
+        self.cached.lock().as_ref().and_then(|cached| cached.last_named.clone()).unwrap_or(current)
     }
 }
 
@@ -66,8 +80,14 @@ impl Upstreams {
         let patience = |index| Duration::from_secs(conf.server_timeout_s(index));
         let servers = conf.servers.iter().enumerate();
         let servers = servers.map(|(index, server)| Upstream::new(server.clone(), patience(index)));
-        let (attempts, rotates, are_named) = (conf.attempts, conf.rotates, conf.names_servers);
         let search_first = Arc::new(conf.search_first_in_docker());
-        Self { text, servers: servers.collect(), are_named, attempts, rotates, search_first }
+        Self {
+            text,
+            servers: servers.collect(),
+            named: conf.named_servers(),
+            attempts: conf.attempts,
+            rotates: conf.rotates,
+            search_first,
+        }
     }
 }

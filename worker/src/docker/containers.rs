@@ -236,7 +236,8 @@ fn needs_naming(listed: &ContainerSummary, is_of_task: bool, named: Option<&Cont
     }
 }
 
-/// Learns which names the container has on the engine's own networks, and in which order its networks and domains are searched.
+/// Learns which names the container has on the engine's own networks, in which order its networks and domains are searched,
+/// and where its engine forwards other names.
 fn learn_names(
     host: &WorkerContext,
     found: &ContainerDetails,
@@ -269,7 +270,30 @@ fn learn_names(
         if let Ok(file) = read_beginning(&found.resolv_conf_path) {
             live.names.change(SearchChange::Domains(ResolvConf::parse(&file).search_first_in_docker()));
         }
+        live.names.change(SearchChange::EngineEgress(has_egress(host, found, cluster_network_of)));
+        if found.host_config.dns.is_empty()
+            && let Some(servers) = host.copied_resolvers(&found.resolv_conf_path)
+        {
+            live.names.change(SearchChange::CopiedResolvers(servers));
+        }
     }
+}
+
+/// True if one of the container's networks is not internal. See [`search_order`] for `cluster_network_of`.
+fn has_egress(
+    host: &WorkerContext,
+    found: &ContainerDetails,
+    cluster_network_of: impl Fn(IpAddr) -> Option<(NetworkId, bool)>,
+) -> bool {
+    let setup = host.engine.setup();
+    let is_external =
+        |settings: &EndpointSettings| match settings.ip_address.parse().ok().and_then(&cluster_network_of) {
+            Some((_, is_internal)) => !is_internal,
+            None => {
+                setup.as_ref().is_some_and(|setup| setup.external_networks.contains(&settings.network_id))
+            }
+        };
+    found.network_settings.networks.values().any(is_external)
 }
 
 /// The endpoints that belong to none of these containers.

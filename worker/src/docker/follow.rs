@@ -3,6 +3,7 @@
 use super::api::{CreateNetwork, DisconnectContainer, EngineNetwork, Event};
 use super::client::{DockerClient, Events};
 use super::containers::Containers;
+use super::dns_setting::has_dns_setting;
 use super::health::LONGEST_STOP;
 use super::names::DEFAULT_NETWORK;
 use super::networks::{Plan, id_of, plan};
@@ -38,6 +39,7 @@ const WITHDRAW_WITHIN: Duration = Duration::from_secs(15);
 pub(super) async fn follow(host: &Arc<WorkerContext>, engine: &EngineProcess, restarts: &Restarts) {
     let process = Process::open(engine.pid).ok().filter(|_| engine.listens());
     host.served.watch_process(WatchedProcess::Engine, process);
+    *host.engine.has_dns_setting.lock() = has_dns_setting(engine);
     let offered = watch::Sender::new(None);
     let ended = tokio::select! {
         ended = serve(host, engine, restarts, offered.subscribe()) => ended,

@@ -7,6 +7,7 @@
 
 mod call;
 mod containers;
+mod dns_setting;
 mod follow;
 mod handler;
 mod health;

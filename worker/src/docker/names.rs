@@ -96,7 +96,11 @@ pub(super) fn search_order(
         let is_internal = cluster_network.map_or(gateway_count == 0, |(_, is_internal)| is_internal);
         let network = match cluster_network {
             Some((id, _)) => SearchedNetwork::OfCluster(id),
-            None => SearchedNetwork::OfEngine { id: settings.network_id.clone(), links: links(settings) },
+            None => SearchedNetwork::OfEngine {
+                id: settings.network_id.clone(),
+                name: name.clone(),
+                links: links(settings),
+            },
         };
         let sort_key = (Reverse(priority), is_internal, Reverse(gateway_count), name.clone());
         Some((sort_key, network))
@@ -150,7 +154,7 @@ mod tests {
                 SearchedNetwork::OfCluster(found) => {
                     (1..=3).find(|n| *found == swarm_model::Id::from_random([*n; 16])).unwrap().to_string()
                 }
-                SearchedNetwork::OfEngine { id, links } => format!("{id} {}", links.join(" ")),
+                SearchedNetwork::OfEngine { id, links, .. } => format!("{id} {}", links.join(" ")),
             };
             search_order(&on(networks), id).iter().map(shown).collect::<Vec<_>>().join(", ")
         };

@@ -8,6 +8,7 @@ use super::networks;
 use super::prober::Prober;
 use super::start::{StartError, prepare, start};
 use super::usage::measure_headroom;
+use crate::cluster::task_board::TaskResolvConf;
 use crate::context::WorkerContext;
 use crate::served::WatchedProcess;
 use std::pin::pin;
@@ -213,6 +214,8 @@ impl Runner {
             container: details.name.trim_start_matches('/').to_owned(),
         });
         board.with(task.id, |known| (known.inspected, known.paused) = (outline, paused));
+        let resolv_conf = last.as_ref().and_then(|details| TaskResolvConf::of(task, details));
+        board.with(task.id, |known| known.resolv_conf = resolv_conf);
         let Some(details) = last else {
             self.data = DataWatch::default();
             return Ok(None);

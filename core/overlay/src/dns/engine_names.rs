@@ -3,6 +3,7 @@
 //! The first network that knows a name answers, in the engine's order. Otherwise a container's `db` could be that of another project, which
 //! only shares a network of the cluster with it.
 
+use crate::resolv_conf::without_domain;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -16,9 +17,21 @@ pub enum SearchedNetwork {
     OfEngine {
         /// The engine's id.
         id: String,
+        #[serde(default)]
+        name: String,
         /// Names that only this container knows there (`docker run --link`).
         links: Vec<String>,
     },
+}
+
+impl SearchedNetwork {
+    /// Returns `db` for `db.shop`, if this is the engine's network `shop`.
+    pub(super) fn without_engine_domain<'n>(&self, name: &'n str) -> Option<&'n str> {
+        match self {
+            Self::OfCluster(_) => None,
+            Self::OfEngine { name: network, .. } => without_domain(name, &network.to_ascii_lowercase()),
+        }
+    }
 }
 
 /// What the engine has said about its running containers, by their ids.
@@ -53,9 +66,16 @@ impl EngineNames {
         self.0.keys()
     }
 
-    fn has(&self, network: &str, name: &str) -> bool {
-        let mut names = self.0.values().filter_map(|container| container.names.get(network)).flatten();
-        names.any(|known| known.eq_ignore_ascii_case(name))
+    fn has(&self, network: &SearchedNetwork, name: &str) -> bool {
+        let SearchedNetwork::OfEngine { id, links, .. } = network else { return false };
+        let names = self.0.values().filter_map(|container| container.names.get(id)).flatten();
+        links.iter().chain(names).any(|known| known.eq_ignore_ascii_case(name))
+    }
+
+    /// True if one of the engine's networks in `order` has this name, which may be qualified with the network.
+    pub(super) fn knows(&self, name: &str, order: &[SearchedNetwork]) -> bool {
+        let forms = |network: &SearchedNetwork| [name].into_iter().chain(network.without_engine_domain(name));
+        order.iter().any(|network| forms(network).any(|form| self.has(network, form)))
     }
 
     /// Which of the cluster's networks are searched for a name, in order: those before the first network of the engine that has it.
@@ -70,12 +90,8 @@ impl EngineNames {
         for network in order {
             match network {
                 SearchedNetwork::OfCluster(id) if attached.contains(id) => found.push(*id),
-                SearchedNetwork::OfCluster(_) => {}
-                SearchedNetwork::OfEngine { id, links } => {
-                    if links.iter().any(|link| link.eq_ignore_ascii_case(name)) || self.has(id, name) {
-                        return found;
-                    }
-                }
+                SearchedNetwork::OfEngine { .. } if self.has(network, name) => return found,
+                SearchedNetwork::OfCluster(_) | SearchedNetwork::OfEngine { .. } => {}
             }
         }
         let undescribed = attached.iter().filter(|id| !found.contains(id)).copied().collect::<Vec<_>>();
@@ -96,6 +112,7 @@ mod tests {
         let [first, second, new] = [1, 2, 3].map(|n| Id::from_random([n; 16]));
         let of_engine = |id: &str, links: &[&str]| SearchedNetwork::OfEngine {
             id: id.into(),
+            name: id.into(),
             links: links.iter().map(ToString::to_string).collect(),
         };
         let order = [

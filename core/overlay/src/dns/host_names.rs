@@ -10,6 +10,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::net::IpAddr;
 use serde::{Deserialize, Serialize};
 use swarm_model::{NetworkId, SandboxId};
 
@@ -27,6 +28,9 @@ struct Search {
     engine_order: Vec<SearchedNetwork>,
     domains: Option<SearchFirst>,
     podman_container: Option<String>,
+    copied_resolvers: Option<Vec<IpAddr>>,
+    #[serde(default)]
+    has_engine_egress: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -52,6 +56,10 @@ pub enum SearchChange {
     Domains(SearchFirst),
     /// Podman's ID of the container.
     PodmanContainer(String),
+    /// The host's resolvers that Docker has copied for the container. The first report counts, because later ones may no longer know them.
+    CopiedResolvers(Vec<IpAddr>),
+    /// Whether Docker has connected the container to a network that is not internal.
+    EngineEgress(bool),
 }
 
 impl HostNames {
@@ -73,6 +81,18 @@ impl HostNames {
 
     pub(super) fn domains(&self, sandbox: SandboxId) -> Option<&SearchFirst> {
         self.sandboxes.get(&sandbox)?.domains.as_ref()
+    }
+
+    pub(super) fn engine_order(&self, sandbox: SandboxId) -> &[SearchedNetwork] {
+        self.sandboxes.get(&sandbox).map_or(&[], |search| &search.engine_order)
+    }
+
+    pub(super) fn copied_resolvers(&self, sandbox: SandboxId) -> Option<&[IpAddr]> {
+        self.sandboxes.get(&sandbox)?.copied_resolvers.as_deref()
+    }
+
+    pub(super) fn has_engine_egress(&self, sandbox: SandboxId) -> bool {
+        self.sandboxes.get(&sandbox).is_some_and(|search| search.has_engine_egress)
     }
 
     pub(super) fn networks_to_search(&self, sandbox: SandboxId, name: &str) -> Vec<NetworkId> {
@@ -106,6 +126,10 @@ impl Search {
             SearchChange::EngineOrder(order) => self.engine_order = order,
             SearchChange::Domains(domains) => self.domains = Some(domains),
             SearchChange::PodmanContainer(id) => self.podman_container = Some(id),
+            SearchChange::CopiedResolvers(servers) => {
+                self.copied_resolvers.get_or_insert(servers);
+            }
+            SearchChange::EngineEgress(has_egress) => self.has_engine_egress = has_egress,
         }
     }
 }

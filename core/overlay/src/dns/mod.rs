@@ -1,15 +1,19 @@
 //! Answers DNS queries about endpoints, from the networks that a sandbox is on.
 
+mod copied_resolvers;
 mod directory;
 mod engine_names;
+mod forward_order;
 mod host_names;
 mod ipv6_readings;
 pub mod podman;
 mod stacks;
 mod zone_table;
 
+pub use copied_resolvers::ResolverOrigin;
 pub use directory::{Directory, DirectoryChange, Questioner};
 pub use engine_names::{ContainerNetworks, EngineNames, SearchedNetwork};
+pub use forward_order::ForwardOrder;
 pub use host_names::{HostChange, HostNames, SearchChange};
 pub use ipv6_readings::Ipv6Readings;
 pub use stacks::{Caller, Callers};

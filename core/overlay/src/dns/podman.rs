@@ -2,6 +2,7 @@
 //!
 //! aardvark-dns documents the format in its `config.md`. Each network has one file. The first line lists the server's addresses, and each
 //! further line describes a container as `ID IPV4S IPV6S NAMES`. Spaces separate the columns, and commas separate the items of a column.
+//! Any line may end with a further column of resolvers that a user has chosen.
 
 use super::{Answer, Kind, reverse_name};
 use crate::resolv_conf::without_domain;
@@ -31,21 +32,26 @@ struct PodmanContainer {
     ips: Vec<IpAddr>,
     /// In lower case.
     names: Vec<String>,
+    /// Neither the container nor this network has resolvers of its own.
+    #[serde(default)]
+    uses_host_resolvers: bool,
 }
 
 impl PodmanNetwork {
     /// `None` if the file does not describe a network. The directory also holds the server's PID file.
     pub fn parse(file_name: &str, text: &str) -> Option<Self> {
         let mut lines = text.lines();
-        let servers: Vec<IpAddr> = addresses(lines.next()?.split(' ').next()?).collect();
-        let containers = lines.filter_map(PodmanContainer::parse).collect();
+        let mut columns = lines.next()?.split(' ');
+        let servers: Vec<IpAddr> = addresses(columns.next()?).collect();
+        let has_resolvers = !columns.all(str::is_empty);
+        let containers = lines.filter_map(|line| PodmanContainer::parse(line, has_resolvers)).collect();
         let is_internal = file_name.ends_with(INTERNAL_SUFFIX);
         (!servers.is_empty()).then_some(Self { is_internal, servers, containers })
     }
 }
 
 impl PodmanContainer {
-    fn parse(line: &str) -> Option<Self> {
+    fn parse(line: &str, network_has_resolvers: bool) -> Option<Self> {
         let mut columns = line.split(' ');
         let (id, v4, v6, names) = (columns.next()?, columns.next()?, columns.next()?, columns.next()?);
         let names = names.split(',').filter(|name| !name.is_empty());
@@ -53,6 +59,7 @@ impl PodmanContainer {
             id: id.into(),
             ips: addresses(v4).chain(addresses(v6)).collect(),
             names: names.map(str::to_ascii_lowercase).collect(),
+            uses_host_resolvers: !network_has_resolvers && columns.all(str::is_empty),
         })
     }
 }
@@ -63,25 +70,34 @@ fn addresses(column: &str) -> impl Iterator<Item = IpAddr> {
 
 /// The Podman networks of one container.
 #[derive(Debug)]
-pub struct PodmanNetworks(Vec<Arc<PodmanNetwork>>);
+pub struct PodmanNetworks {
+    networks: Vec<Arc<PodmanNetwork>>,
+    uses_host_resolvers: bool,
+}
 
 impl PodmanNetworks {
     /// `None` if the container with this ID is on none of the networks.
     pub fn of_container<'n>(id: &str, all: impl IntoIterator<Item = &'n Arc<PodmanNetwork>>) -> Option<Self> {
         let own = all.into_iter().filter(|network| network.containers.iter().any(|other| other.id == id));
         let own: Vec<_> = own.cloned().collect();
-        (!own.is_empty()).then_some(Self(own))
+        let mut entries = own.iter().flat_map(|network| &network.containers).filter(|other| other.id == id);
+        let uses_host_resolvers = entries.all(|entry| entry.uses_host_resolvers);
+        (!own.is_empty()).then_some(Self { networks: own, uses_host_resolvers })
+    }
+
+    pub(super) fn uses_host_resolvers(&self) -> bool {
+        self.uses_host_resolvers
     }
 
     /// The addresses of aardvark-dns, which Podman writes into the container's `resolv.conf`.
     pub fn servers(&self) -> Vec<IpAddr> {
-        self.0.iter().flat_map(|network| &network.servers).copied().collect()
+        self.networks.iter().flat_map(|network| &network.servers).copied().collect()
     }
 
     /// The address at which aardvark-dns resolves external names for the container, with the servers of `--dns` if the user has set
     /// any. `None` if all networks are internal.
     pub fn forwarder(&self) -> Option<IpAddr> {
-        let external = self.0.iter().filter(|network| !network.is_internal);
+        let external = self.networks.iter().filter(|network| !network.is_internal);
         // IPv4 comes first, because a container may have disabled IPv6.
         external.flat_map(|network| &network.servers).copied().min_by_key(IpAddr::is_ipv6)
     }
@@ -111,7 +127,7 @@ impl PodmanNetworks {
     }
 
     fn containers(&self) -> impl Iterator<Item = &PodmanContainer> {
-        self.0.iter().flat_map(|network| &network.containers)
+        self.networks.iter().flat_map(|network| &network.containers)
     }
 
     fn addresses_of(&self, name: &str, kind: Kind) -> Answer {

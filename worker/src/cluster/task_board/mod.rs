@@ -6,6 +6,7 @@ mod containers;
 mod images;
 mod own_pauses;
 mod report;
+mod resolv_conf;
 mod seen_data;
 mod slot_volumes;
 pub(crate) mod stand_ins;
@@ -15,6 +16,7 @@ pub(crate) use clients::{AttachedContainer, WaitingClient};
 pub(crate) use containers::ContainerRecord;
 pub(crate) use images::{BlobSource, ImageRequest, LoadError, NeededImages, Undelivered};
 pub(crate) use report::Outdated;
+pub(crate) use resolv_conf::TaskResolvConf;
 pub(crate) use slot_volumes::SlotVolumeRecord;
 pub(crate) use volume_locks::VolumeLock;
 
@@ -100,6 +102,7 @@ pub(crate) struct KnownTask {
     pub(crate) image_warning: String,
     /// Set while the task's container is paused.
     pub(crate) paused: Option<PausedTask>,
+    pub(crate) resolv_conf: Option<TaskResolvConf>,
     /// Notified when the engine reports something about a container of the task.
     pub(crate) container_changed: Arc<Notify>,
     /// The task's container when its runner last inspected it; `None` if the container was not running.

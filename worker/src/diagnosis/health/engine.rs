@@ -2,7 +2,7 @@
 //! `crate::docker` reads the engine.
 
 use super::engine_egress::EgressCheck;
-use super::{CONFIRM, CONFIRM_NOW, INTERVAL};
+use super::{CONFIRM, CONFIRM_NOW, INTERVAL, task_resolvers};
 use crate::context::WorkerContext;
 use crate::context::health_board::Due;
 use ipnet::IpNet;
@@ -37,6 +37,7 @@ fn findings(host: &WorkerContext, egress: &EgressCheck) -> Vec<Finding> {
     if host.engine.is_served() {
         found.extend(overlaps(host));
         found.extend(host.task_board.paused_tasks().iter().map(|task| task.finding(node)));
+        found.extend(task_resolvers::findings(host));
         found.extend(egress.bridges.iter().filter_map(|bridge| bridge.finding(node)));
     }
     found

@@ -12,6 +12,7 @@ mod join;
 mod sandboxes;
 mod silent_hosts;
 mod socket_mounts;
+mod task_resolvers;
 
 pub(crate) use control_ports::check_control_ports;
 pub(crate) use data_path::check_data_path;
