@@ -1,7 +1,7 @@
 //! The name server of each sandbox, at 127.0.0.11 inside it.
 //!
 //! It answers names of the sandbox's networks itself. Other names it forwards to the host's resolvers, from the host's own namespace, or in a
-//! container to the engine's name server.
+//! container to the engine's name server, unless that has outdated resolvers (`overlay: dns/forward_order.rs`).
 //!
 //! If all networks of a sandbox or container are internal, unknown names get NXDOMAIN. No query from it may leave the host, and this answer
 //! saves its programs from waiting for a timeout. A container engine is not asked either, because it would forward the names even then.
@@ -35,4 +35,6 @@ pub(crate) use engine_server::EngineServer;
 pub(crate) use sandbox_names::SandboxNames;
 pub(crate) use server::serve;
 pub(crate) use service::NameService;
+#[cfg(test)]
+pub(crate) use upkeep::CONNTRACK_TURN;
 pub(crate) use upkeep::ServerUpkeep;

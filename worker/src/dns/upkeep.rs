@@ -33,7 +33,7 @@ const SETTLE: Duration = Duration::from_millis(100);
 const MAX_DISCARDED: usize = 4096;
 
 /// Reading conntrack entries takes 20 ms of CPU time, and every new container needs it. So one sandbox does it at a time.
-static CONNTRACK_TURN: Semaphore = Semaphore::const_new(1);
+pub(crate) static CONNTRACK_TURN: Semaphore = Semaphore::const_new(1);
 
 /// One name server in a sandbox.
 #[derive(Clone)]
@@ -109,7 +109,9 @@ impl ServerUpkeep {
         let target = redirect.nat_target();
         let loaded = self.takeover.as_ref().map_or(Ok(false), |takeover| takeover.take_over(target));
         self.failures.record(RulePurpose::DnsTakeover, &loaded);
-        if matches!(loaded, Ok(true)) || (is_redirect_new && redirect.uses_nat()) {
+        // A rule that is there already may be from a daemon that was killed before it had deleted the entries.
+        let uses_nat = redirect.uses_nat() || self.takeover.is_some();
+        if matches!(loaded, Ok(true)) || (is_redirect_new && uses_nat) {
             self.forget_bypassing_queries_soon(target);
         }
         loaded.is_ok()
@@ -141,17 +143,17 @@ impl ServerUpkeep {
     }
 
     fn forget_bypassing_queries_soon(&self, target: SocketAddrV4) {
-        let netns = self.netns.clone();
-        let forget = async move {
-            let _turn = CONNTRACK_TURN.acquire().await;
-            if let Err(e) = netns.run_async(move || forget_bypassing_queries(target)).await {
-                tracing::warn!("cannot read the conntrack entries of a sandbox: {e}");
-            }
-        };
-        let stop = self.stop.clone();
-        self.tasks.spawn(async move {
-            stop.run_until_cancelled(forget).await;
-        });
+        self.tasks.spawn(self.clone().forget_in_turn(target));
+    }
+
+    /// A daemon that stops waits for this, because the entries would keep leading to the engine while it is away.
+    async fn forget_in_turn(self, target: SocketAddrV4) {
+        let _turn = CONNTRACK_TURN.acquire().await;
+        if !self.names.has_ended()
+            && let Err(e) = self.netns.run_async(move || forget_bypassing_queries(target)).await
+        {
+            tracing::warn!("cannot read the conntrack entries of a sandbox: {e}");
+        }
     }
 
     async fn run<T: Send + 'static>(

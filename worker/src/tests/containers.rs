@@ -4,15 +4,18 @@
 use super::manager::MockManager;
 use super::names::{addresses, ask, ask_from};
 use super::world::{Host, on_a_host, shell, until};
+use crate::dns::CONNTRACK_TURN;
 use crate::{DockerConfig, Worker, WorkerHandle};
 use hickory_proto::op::{Message, MessageType, ResponseCode};
 use hickory_proto::rr::{RData, Record, RecordType};
 use serde_json::{Value, json};
-use std::net::UdpSocket;
+use std::net::{SocketAddrV4, UdpSocket};
 use std::path::PathBuf;
 use std::sync::Arc;
-use swarm_model::NetworkId;
+use std::time::Duration;
+use swarm_model::{NAME_SERVER, NetworkId};
 use swarm_netns::NetNs;
+use swarm_overlay::engine_dns::{NAMES_TABLE, table};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
@@ -195,6 +198,9 @@ fn socket_that_asked_the_engine_reaches_our_server_after_the_takeover() {
         let socket = inside.run(|| UdpSocket::bind("127.0.0.1:0")).unwrap().unwrap();
         let resolve = || addresses(&ask_from(&socket, "far.", RecordType::A));
         assert_eq!(resolve(), ["198.51.100.7"]);
+        // A daemon was killed right after it had loaded its rule.
+        let rule = table(SocketAddrV4::new(NAME_SERVER, 53));
+        inside.run(|| swarm_kernel::ensure_table(NAMES_TABLE, Some(&rule))).unwrap().unwrap();
         let (second, _) = worker(&host, &manager).await;
         until("the socket reaches our server", || resolve() == ["10.0.7.99"]).await;
         second.shutdown().await;
@@ -210,18 +216,67 @@ fn container_keeps_its_names_without_a_worker_until_an_uninstall() {
         let key = host.path().join("key");
         let (address, name) = engine.join(network, key.to_str().unwrap()).await;
         manager.add_remote(network, 9, "far", "10.0.7.99");
-        let inside = NetNs::create(&key).unwrap();
+        let inside = NetNs::unnamed().unwrap();
         start_engine_dns(&inside);
-        move_interface_in(&inside, &key, (&name, &address));
         let socket = || inside.run(|| UdpSocket::bind("127.0.0.1:0")).unwrap().unwrap();
         let resolve = |name| addresses(&ask_from(&socket(), name, RecordType::A));
+        // The kernel remembers that this port has asked the engine, and the worker has to wait before it can delete that entry.
+        let early = socket();
+        assert_eq!(addresses(&ask_from(&early, "far.", RecordType::A)), ["198.51.100.7"]);
+        let turn = CONNTRACK_TURN.acquire().await.unwrap();
+        inside.bind_at(&key).unwrap();
+        move_interface_in(&inside, &key, (&name, &address));
         until("our server answers", || resolve("far.") == ["10.0.7.99"]).await;
 
-        worker.shutdown().await;
+        shut_down_during(&worker, || drop(turn)).await;
+        assert_eq!(addresses(&ask_from(&early, "far.", RecordType::A)), ["10.0.7.99"]);
         assert_eq!(resolve("far."), ["10.0.7.99"]);
         assert_eq!(resolve("example.com."), ["198.51.100.7"]);
         crate::stop_standbys(&host.config(&[]).run_dir).await;
         assert_eq!(resolve("far."), ["198.51.100.7"]);
+    });
+}
+
+/// Does `step` when the worker has begun to stop.
+async fn shut_down_during(worker: &WorkerHandle, step: impl FnOnce()) {
+    let later = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        step();
+    };
+    tokio::join!(worker.shutdown(), later);
+}
+
+/// Engines before 28 create the container's namespace after they have asked for its interfaces.
+#[test]
+fn container_that_starts_while_the_worker_stops_gets_its_names() {
+    on_a_host(|host| async move {
+        let manager = MockManager::start().await;
+        let network = manager.add_network(7, "web", |_| {});
+        manager.add_remote(network, 9, "far", "10.0.7.99");
+        let (worker, engine) = worker(&host, &manager).await;
+        let key = host.path().join("key");
+        engine.join(network, key.to_str().unwrap()).await;
+        let inside = NetNs::unnamed().unwrap();
+        start_engine_dns(&inside);
+        shut_down_during(&worker, || inside.bind_at(&key).unwrap()).await;
+        assert_eq!(addresses(&ask(&inside, "far.", RecordType::A).await), ["10.0.7.99"]);
+    });
+}
+
+/// The engine starts the container then, even if the daemon is killed.
+#[test]
+fn existing_namespace_asks_our_server_when_the_engine_gets_the_interface() {
+    on_a_host(|host| async move {
+        let manager = MockManager::start().await;
+        let network = manager.add_network(7, "web", |_| {});
+        manager.add_remote(network, 9, "far", "10.0.7.99");
+        let (worker, engine) = worker(&host, &manager).await;
+        let (key, inside) = host.make_netns("key");
+        start_engine_dns(&inside);
+        let socket = inside.run(|| UdpSocket::bind("127.0.0.1:0")).unwrap().unwrap();
+        engine.join(network, key.to_str().unwrap()).await;
+        assert_eq!(addresses(&ask_from(&socket, "far.", RecordType::A)), ["10.0.7.99"]);
+        worker.shutdown().await;
     });
 }
 

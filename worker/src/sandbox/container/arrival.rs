@@ -26,6 +26,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(50);
 /// The pause after an unexpected error.
 const ERROR_PAUSE: Duration = Duration::from_secs(2);
+/// How long a daemon that stops waits for a container's namespace. Without it, the engine would get all queries until the next daemon starts.
+const STOP_WAIT: Duration = Duration::from_secs(3);
 
 /// Releases an endpoint if the engine does not use its address.
 pub(in crate::sandbox) fn release_if_unused(host: &Arc<WorkerContext>, id: SandboxId) {
@@ -42,6 +44,14 @@ pub(in crate::sandbox) fn release_if_unused(host: &Arc<WorkerContext>, id: Sandb
     });
 }
 
+/// Starts DNS in the container if its namespace exists already, as it does since Docker 28. Its first query then reaches our server, even if
+/// the daemon is killed now. [`watch_arrival`] repeats a failed attempt, and logs the error.
+pub(super) async fn open_if_present(host: &Arc<WorkerContext>, id: SandboxId) {
+    if let Some(sandbox) = host.sandboxes.store.get(id) {
+        let _ = find_or_open(host, &sandbox).await;
+    }
+}
+
 /// Waits until the engine has moved the interface into the container. From then on the interface is reconciled.
 pub(in crate::sandbox) fn watch_arrival(host: &Arc<WorkerContext>, id: SandboxId, endpoint: EndpointId) {
     let task_host = host.clone();
@@ -52,6 +62,7 @@ async fn claim_on_arrival(host: &Arc<WorkerContext>, id: SandboxId, endpoint: En
     let deadline = Instant::now() + USE_DEADLINE;
     // The engine mounts the container's namespace, which takes seconds on a busy host. Polling for that would slow it down further.
     let mounts = MountChanges::watch().ok();
+    let mut stopped_at = None;
     while let Some((sandbox, link)) = awaited_link(host, id, endpoint) {
         let arrival = claim_if_arrived(host, &sandbox, &link).await;
         // While the namespace is missing, a new mount ends the pause early.
@@ -76,10 +87,13 @@ async fn claim_on_arrival(host: &Arc<WorkerContext>, id: SandboxId, endpoint: En
                 ERROR_PAUSE
             }
         };
+        if stopped_at.is_some_and(|at: Instant| !lacks_namespace || at.elapsed() >= STOP_WAIT) {
+            return;
+        }
         tokio::select! {
             () = sleep(pause) => {}
             Some(()) = OptionFuture::from(awaited_mounts.map(MountChanges::next)) => {}
-            () = host.tasks.stop.cancelled() => return,
+            () = host.tasks.stop.cancelled(), if stopped_at.is_none() => stopped_at = Some(Instant::now()),
         }
     }
 }
@@ -105,14 +119,7 @@ async fn claim_if_arrived(
     sandbox: &Sandbox,
     link: &Link,
 ) -> Result<Arrival, WorkerError> {
-    let Origin::Engine(Some(engine_path)) = &sandbox.origin else { return Ok(Arrival::NoNamespace) };
-    let live = match host.sandboxes.live.get(sandbox.id) {
-        Some(live) => live,
-        None => match open_container(host, sandbox, engine_path).await? {
-            Some(live) => live,
-            None => return Ok(Arrival::NoNamespace),
-        },
-    };
+    let Some(live) = find_or_open(host, sandbox).await? else { return Ok(Arrival::NoNamespace) };
     // The container may have joined another network while its namespace was opened.
     let networks =
         host.sandboxes.store.get(sandbox.id).map_or_else(|| sandbox.networks(), |latest| latest.networks());
@@ -150,6 +157,18 @@ async fn claim_if_arrived(
         host.readiness.check_again();
     }
     host.program(sandbox.id).await.map(|()| Arrival::Done)
+}
+
+/// `None` while the container's namespace does not exist.
+async fn find_or_open(
+    host: &Arc<WorkerContext>,
+    sandbox: &Sandbox,
+) -> Result<Option<Arc<Live>>, WorkerError> {
+    let Origin::Engine(Some(engine_path)) = &sandbox.origin else { return Ok(None) };
+    match host.sandboxes.live.get(sandbox.id) {
+        Some(live) => Ok(Some(live)),
+        None => open_container(host, sandbox, engine_path).await,
+    }
 }
 
 /// Opens the container's namespace, mounts it in swarmd's run directory and starts DNS in it; `None` while the

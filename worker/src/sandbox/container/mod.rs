@@ -1,6 +1,6 @@
 //! Gives containers of the Docker engine their endpoints and interfaces, one endpoint at a time as the engine asks for them.
 //!
-//! When the engine asks for an interface, the container's namespace does not exist yet. So the port is made with its
+//! When the engine asks for an interface, the container's namespace may not exist yet. So the port is made with its
 //! inner end in the daemon's own namespace, and the engine moves it into the container. In the meantime, only the
 //! port's end at the bridge is reconciled. The engine does not say when the interface has arrived. So `arrival` looks
 //! for the interface in the namespace at the path that the engine gave, and recognizes it by its alias. From then on
@@ -185,6 +185,7 @@ pub(crate) async fn make_interface(
         host.apply_and_wait_removed(id).await;
         return Err(e);
     }
+    arrival::open_if_present(&host, id).await;
     watch_arrival(&host, id, endpoint);
     Ok(engine_ifname(endpoint))
 }
