@@ -19,10 +19,12 @@ impl WorkerContext {
         let on_host = named_servers(of_host);
         // The host's file may be a link that has got another target.
         let host_changed = changed_at(of_host.metadata()).max(changed_at(of_host.symlink_metadata()));
+        // The engine sets the owner of the container's file after that, so only a change of its contents counts.
+        let written = resolv_conf.metadata().ok().map(|file| (file.mtime(), file.mtime_nsec()));
         let origin = ResolverOrigin {
             is_set_in_engine: *self.engine.has_dns_setting.lock(),
             file: &read_beginning(resolv_conf).unwrap_or_default(),
-            is_rewritten: started.is_some() && changed_at(resolv_conf.metadata()) > started,
+            is_rewritten: started.is_some() && written > started,
             unchanged_on_host: (host_changed < started).then_some(on_host),
         };
         origin.copied()
