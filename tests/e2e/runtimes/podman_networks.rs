@@ -73,10 +73,12 @@ fn podman_container_resolves_names_of_its_own_and_of_cluster_networks() {
         ensure!(asked.iter().all(String::is_empty), "names have left the host: {asked:?}");
         podman.call_ok("network connect my_net job")?;
         every_server_resolves(&podman, "job", &[("example.com", Some("10.88.0.99"))])?;
-        h1.set_resolvers(&[SECOND_OUTSIDE])?;
-        every_server_resolves(&podman, "job", &[("example.com", Some("10.88.0.98"))])?;
         podman.call_ok("network disconnect closed job")?;
         every_server_resolves(&podman, "job", &[("db.swarmd.internal", None)])?;
+        podman.call_ok("network connect own job")?;
+        every_server_resolves(&podman, "job", &[db, ("example.com", Some("10.88.0.99"))])?;
+        h1.set_resolvers(&[SECOND_OUTSIDE])?;
+        every_server_resolves(&podman, "job", &[db, ("example.com", Some("10.88.0.98"))])?;
         podman.remove("app db job")
     });
 }
