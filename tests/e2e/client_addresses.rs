@@ -97,6 +97,38 @@ fn node_that_joins_later_keeps_the_client_address_for_an_internal_sandbox() {
     });
 }
 
+/// Calls a host from this address, which is outside the hosts' subnet.
+fn call_from(w: &World, client: &str, called: &Host) -> Result<()> {
+    w.wire.sh(&format!("ip addr replace {client}/32 dev lo"))?.ok()?;
+    w.wire.sh(&format!("ip route replace {} dev br0 src {client}", called.ip))?.ok()?;
+    called.sh(&format!("ip route replace {client} via {OUTSIDE}"))?.ok()?;
+    eventually(&format!("{client} reaches {}", called.name), || {
+        call(&w.wire.net(), port_of(called)?)?;
+        call_udp(&w.wire.net(), port_of(called)?).map(drop)
+    })
+}
+
+#[test]
+fn client_with_an_address_of_the_targets_networks_is_reached() {
+    scenario(Setup::hosts(2), |w| {
+        w.form(&["worker"])?;
+        // The router of the first host is on the way to the internal sandbox, and not to the other one.
+        for (name, flags, subnet) in [("open", "", "10.7.1"), ("closed", "--internal", "10.7.2")] {
+            w.host(1).ctl(&format!("network create {flags} --subnet {subnet}.0/24 {name}"))?.ok()?;
+            let web = w.host(1).run(name, &format!("--network {name} -p 8080:80 -p 8080:80/udp"))?;
+            let _web = Service::begin(&web.net(), 80, name)?;
+            for last in [0, 1, 2, 3, 4, 5, 6, 255] {
+                for host in w.hosts() {
+                    call_from(w, &format!("10.0.0.{last}"), host)?;
+                    call_from(w, &format!("{subnet}.{last}"), host)?;
+                }
+            }
+            web.remove()?;
+        }
+        Ok(())
+    });
+}
+
 #[test]
 fn preferred_local_endpoint_gets_all_connections_of_its_node() {
     scenario(Setup::hosts(2), |w| {

@@ -9,7 +9,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::Ipv4Addr;
 use ipnet::{IpNet, Ipv4Net};
-use swarm_model::{Endpoint, MacAddr, Protocol, SandboxId};
+use swarm_model::{Endpoint, MacAddr, Network, Protocol, SandboxId};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClientAddresses {
@@ -34,8 +34,7 @@ impl ClientAddresses {
         let Some(ingress) = assigned.networks.values().find(|network| network.predefined) else {
             return Self::default();
         };
-        let subnets: Arc<[Ipv4Net]> =
-            ingress.subnets.iter().filter_map(|subnet| ipv4_net(subnet.cidr)).collect();
+        let subnets: Arc<[Ipv4Net]> = ipv4_subnets(ingress).collect();
         let endpoints_of = |sandbox: &LocalSandbox| -> Vec<&Endpoint> {
             sandbox.interfaces.keys().filter_map(|id| assigned.endpoints.get(id)).collect()
         };
@@ -68,7 +67,8 @@ impl ClientAddresses {
                 published.and_then(|endpoint| endpoint_path(endpoint, &subnets, &routers, has_own_router))
             {
                 derived.return_paths.insert(sandbox.id, ReturnPath::Endpoint(path));
-                derived.hidden.extend(endpoints.into_iter().filter_map(Endpoint::ipv4).map(Ipv4Net::from));
+                let rejected = endpoints.into_iter().flat_map(rejected_sources);
+                derived.hidden.extend(rejected.map(Ipv4Net::from));
             }
         }
         let ingress_interface = own_router.and_then(|sandbox| sandbox.interfaces.values().next().cloned());
@@ -132,6 +132,15 @@ fn endpoint_path(
 
 pub(super) fn list(items: impl IntoIterator<Item: ToString>) -> String {
     format!("{{ {} }}", items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", "))
+}
+
+/// The kernel of the endpoint's namespace drops packets from these addresses, whatever the routing rules say.
+fn rejected_sources(endpoint: &Endpoint) -> impl Iterator<Item = Ipv4Addr> {
+    endpoint.addresses.iter().copied().filter_map(ipv4_net).flat_map(|own| [own.addr(), own.broadcast()])
+}
+
+pub(super) fn ipv4_subnets(network: &Network) -> impl Iterator<Item = Ipv4Net> {
+    network.subnets.iter().filter_map(|subnet| ipv4_net(subnet.cidr))
 }
 
 fn ipv4_net(net: IpNet) -> Option<Ipv4Net> {

@@ -2,9 +2,11 @@
 //!
 //! This covers connections from outside, from this host (also to 127.0.0.1), and from its sandboxes. Connections from
 //! the gateway's own subnet and from 127.0.0.1 get the bridge's address as their source, because otherwise the
-//! answers would not come back to the host, which has to translate them.
+//! answers would not come back to the host, which has to translate them. So do the connections of the clients in
+//! `conflicting_clients.rs`.
 
 use super::balancing::{dispatch_rule, dnat_ports};
+use super::client_addresses::list;
 use super::eligible::Eligible;
 use super::service::{Hop, Mesh};
 use super::{Destination, HOST_TABLE, Table};
@@ -51,13 +53,17 @@ pub fn table(mesh: &Mesh, eligible: &BTreeMap<HostPort, Eligible<Hop>>) -> Optio
     // The kernel drops packets for 127.0.0.0/8 that come from other hosts, but only if they still have that destination when they are
     // routed. Translating them would open a port at 127.0.0.1 to the host's neighbors.
     let arriving = dispatch().into_iter().map(|rule| format!("ip daddr != 127.0.0.0/8 {rule}"));
-    let masquerade =
-        format!("oifname \"{bridge}\" ct status dnat ip saddr {{ 127.0.0.0/8, {subnet} }} masquerade");
+    let conflicting = mesh
+        .conflicting_clients
+        .iter()
+        .map(|(clients, targets)| format!("{clients} ip daddr {}", list(targets)));
+    let replaced = [format!("{{ 127.0.0.0/8, {subnet} }}")].into_iter().chain(conflicting);
+    let masquerade = |clients| format!("oifname \"{bridge}\" ct status dnat ip saddr {clients} masquerade");
     let mut table = Table::new(HOST_TABLE)
         .hooked("closed", FIRST, [closed])
         .hooked_twice("arriving", ARRIVING, arriving)
         .hooked_twice("own", OWN, dispatch())
-        .hooked("leaving", LEAVING, [masquerade]);
+        .hooked("leaving", LEAVING, replaced.map(masquerade));
     for (port, rules) in chains {
         table = table.chain(chain_name(port), rules);
     }

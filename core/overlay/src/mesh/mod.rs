@@ -13,6 +13,7 @@
 
 mod balancing;
 mod client_addresses;
+mod conflicting_clients;
 mod eligible;
 mod host;
 mod http_routes;
@@ -27,6 +28,7 @@ mod virtual_addresses;
 pub use crate::table::Table;
 pub use crate::table::flow::{Destination, Flow, Redirect};
 pub use client_addresses::ClientAddresses;
+pub use conflicting_clients::ConflictingClients;
 pub use eligible::{Eligible, Standing};
 pub(crate) use eligible::{Rank, choose};
 pub use host::shadows;

@@ -35,7 +35,8 @@ const REPLIES: Hook = Hook { chain_type: "route", stage: Stage::Output, priority
 pub enum ReturnPath {
     /// In the namespace of an endpoint with published ports.
     Endpoint(EndpointPath),
-    /// In the router. Without it, replies to a client whose address is in a subnet of `ingress` would stay on that network.
+    /// In the router. Without it, replies to a client whose address is in a subnet of `ingress` would stay on that network. The host
+    /// replaces such addresses, except in connections that began before an upgrade or before the subnet was added.
     Router { ingress_interface: Arc<str>, gateway_ip: Ipv4Addr, host_ip: Ipv4Addr },
 }
 

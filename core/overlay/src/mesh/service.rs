@@ -5,6 +5,7 @@
 //! the ports that they publish.
 
 use super::ClientAddresses;
+use super::conflicting_clients::{self, ConflictingClients};
 use super::eligible::{Eligible, Standing, choose};
 use super::virtual_addresses::{self, VirtualService};
 use crate::{Desired, IndexedAssignment, LocalSandbox, PortName, SandboxKind, Scope};
@@ -28,6 +29,7 @@ pub struct Mesh {
     /// Virtual IPs, by the sandbox that can call them.
     pub balanced: BTreeMap<SandboxId, Arc<[VirtualService]>>,
     pub clients: ClientAddresses,
+    pub conflicting_clients: ConflictingClients,
     /// The HTTP proxy runs on this host, in the router's namespace.
     pub is_edge: bool,
 }
@@ -107,6 +109,7 @@ impl Mesh {
             router,
             balanced,
             clients,
+            conflicting_clients: conflicting_clients::derive(assigned, sandboxes, gateway_ip_of),
             is_edge: assigned.edge.is_some(),
         }
     }

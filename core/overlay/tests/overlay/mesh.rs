@@ -214,6 +214,24 @@ fn sandbox_on_internal_networks_is_reached_through_the_router() {
 }
 
 #[test]
+fn client_is_masqueraded_only_for_targets_in_its_subnet() {
+    let mut world = world();
+    world.endpoint(1, 1, 4);
+    world.endpoint(1, 1, 5);
+    world.publish(1, 5, 8080);
+    world.router();
+    let text = world.tables(&[]).host.unwrap().text();
+    let prefix = "oifname \"swarm_gwbridge\" ct status dnat ip saddr";
+    assert_eq!(
+        rules(&text, "ip saddr 10."),
+        [
+            format!("{prefix} 10.0.0.0/24 ip daddr {{ 172.18.0.5, 172.18.0.99 }} masquerade"),
+            format!("{prefix} 10.0.1.0/24 ip daddr {{ 172.18.0.5 }} masquerade"),
+        ]
+    );
+}
+
+#[test]
 fn host_port_shadows_programs_at_the_same_address() {
     let shadows = |published: &str, socket: &str| {
         mesh::shadows(&published.parse().unwrap(), Protocol::Tcp, socket.parse().unwrap())
