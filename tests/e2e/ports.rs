@@ -392,6 +392,36 @@ mod slow {
         });
     }
 
+    /// The first host still reaches both.
+    #[test]
+    fn nodes_that_cannot_reach_each_other_stay_off_that_path() {
+        scenario(Setup::hosts(3), |w| {
+            let (_both, _services) = start_web(w)?;
+            let wire = w.wire.net();
+            let to = address_of(w.host(3), 8080)?;
+            eventually("both answer", || both_answer(&wire, to))?;
+            let rule = format!("INPUT -s {} -j DROP", w.host(2).ip);
+            w.host(3).sh(&format!("iptables -A {rule}"))?.ok()?;
+            within(LIMIT, "doctor names the path", || {
+                let doctor = w.host(1).ctl("doctor")?;
+                ensure!(
+                    doctor.stdout.contains("VXLAN packets (UDP 4789) from h2 do not reach h3"),
+                    "{doctor}"
+                );
+                Ok(())
+            })?;
+            within(LIMIT, "h2 is avoided", || only_web1_answers(&wire, to))?;
+            for _ in 0..50 {
+                only_web1_answers(&wire, to)?;
+                swarm_tests::poll::pause(Duration::from_millis(200));
+            }
+            let at_first = address_of(w.host(1), 8080)?;
+            eventually("h1 still uses both", || both_answer(&wire, at_first))?;
+            w.host(3).sh(&format!("iptables -D {rule}"))?.ok()?;
+            within(LIMIT, "h2 is used again", || both_answer(&wire, to)).map(drop)
+        });
+    }
+
     #[test]
     fn datagram_flow_moves_if_the_host_is_lost_but_not_its_daemon() {
         scenario(Setup::hosts(2), |w| {

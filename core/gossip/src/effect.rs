@@ -55,6 +55,14 @@ pub enum Effect {
         asks: bool,
         answers: bool,
     },
+    /// `of` answered a probe out of turn through another member. So it runs, even if its own messages do not arrive.
+    Relayed {
+        of: Number,
+    },
+    /// A heartbeat of `of` is overdue. Either `of` has failed, or the path from it has.
+    Overdue {
+        of: Number,
+    },
     /// `of` answered neither this member's probe nor those of the members that this one asked for help. This stays
     /// true until an [`Effect::Verdict`] says that `of` is alive.
     Unanswered {

@@ -336,6 +336,18 @@ fn flapping_path_counts_as_broken_until_it_is_stable() {
     }
 }
 
+/// A path that loses gossip too makes its ends suspect each other.
+#[test]
+fn broken_path_to_a_suspect_that_responds_is_found() {
+    let mut cluster = Cluster::new(3, 1, 0);
+    cluster.run(30 * SECOND, |_| false);
+    cluster.passes = |from, to, size| size == 0 || from + to != 1;
+    cluster.nodes[0].lives.entry(node_ref(1).id).or_default().is_doubted = true;
+    cluster.nodes[1].lives.entry(node_ref(0).id).or_default().is_doubted = true;
+    assert!(cluster.run(15 * SECOND, |cluster| count_broken(cluster) == 2).is_some());
+    assert_eq!(cluster.run(60 * SECOND, |cluster| cluster.faults().len() != 2), None);
+}
+
 #[test]
 fn restored_path_counts_as_broken_until_it_has_recovered() {
     let mut cluster = Cluster::new(2, 1, 0);

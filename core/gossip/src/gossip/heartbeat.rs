@@ -3,7 +3,7 @@
 //! Nodes stop sending connections for a published port to a dead host within two seconds. Random probes can take
 //! three seconds to find a dead host. So a member whose endpoints get such connections sends a heartbeat twice a
 //! second to three others. If a heartbeat is overdue, the receiver probes the member. If there is no response, it tells
-//! everybody that it suspects the member.
+//! everybody that it suspects the member, until the member responds, directly or through another one.
 //!
 //! Such a suspicion does not start the timer that declares a member dead; only failed regular probes do. A lost
 //! heartbeat therefore costs the member some connections for a moment, and nothing more.
@@ -98,6 +98,14 @@ impl Gossip {
         }
     }
 
+    /// The member has responded through another one, so only the path from it is broken. Suspecting it would take its connections away
+    /// on all nodes. Its next heartbeat that arrives starts the watch again.
+    pub(super) fn excuse_missing_heartbeat(&mut self, slot: Slot) {
+        if self.heartbeats.watched.get(&slot).is_some_and(|watched| watched.is_probed) {
+            self.stop_watching(slot);
+        }
+    }
+
     pub(super) fn stop_watching(&mut self, slot: Slot) {
         if let Some(watched) = self.heartbeats.watched.remove(&slot) {
             self.timers.remove(&watched.timer);
@@ -116,6 +124,7 @@ impl Gossip {
             updates.extend(self.roster.wire_update(&suspect));
         }
         self.send_message(&member, Kind::Ping(OUT_OF_TURN), updates);
+        self.effects.push(Effect::Overdue { of: member.number });
         let answers = self.heartbeats.watched.get(&slot).map_or(0, |watched| watched.answers);
         let timer = self.start_timer(ANSWER_MS, TimerEvent::AnswerOverdue(slot));
         self.heartbeats.watched.insert(slot, Watched { timer, is_probed: true, answers });

@@ -1,6 +1,7 @@
 //! Members with published ports: how soon their failure is noticed, and that heartbeats declare nobody dead.
 
 use crate::scenarios::seeds;
+use crate::world::number;
 use swarm_gossip::{Gossip, Settings, Verdict};
 
 type World = crate::world::World<Gossip>;
@@ -58,6 +59,23 @@ fn member_is_suspected_as_fast_after_a_disconnection() {
             world.run_for(down);
             world.members[1].island = 0;
         }
+    }
+}
+
+#[test]
+fn member_that_responds_through_another_is_not_suspected_for_lost_heartbeats() {
+    for seed in seeds() {
+        let mut world = World::settled(4, Settings::default(), seed);
+        rely_on(&mut world, 1);
+        world.run_for(3_000);
+        world.broken_paths.extend([(0, 1), (1, 0)]);
+        world.run_for(1_000);
+        let now = world.now;
+        let effects = world.members[0].protocol.ask(now, &number(1));
+        world.carry_out(0, effects);
+        world.run_for(3_000);
+        let suspected = world.run_until(30_000, |world| !all_think(world, 1, |v| v == Verdict::Alive));
+        assert_eq!(suspected, None, "seed {seed}");
     }
 }
 

@@ -60,6 +60,8 @@ pub struct World<M> {
     pub members: Vec<Member<M>>,
     /// How many packets in a thousand are lost.
     pub lost: u32,
+    /// Datagrams from the first member of a pair to the second are lost.
+    pub broken_paths: BTreeSet<(usize, usize)>,
     /// How many packets in a thousand arrive twice.
     pub doubled: u32,
     pub packets: u64,
@@ -117,6 +119,7 @@ impl<M: Protocol> World<M> {
             now: 0,
             members: Vec::new(),
             lost: 0,
+            broken_paths: BTreeSet::new(),
             doubled: 0,
             packets: 0,
             bytes: 0,
@@ -287,6 +290,8 @@ impl<M: Protocol> World<M> {
                 Effect::Probe { .. }
                 | Effect::Answer { .. }
                 | Effect::Started { .. }
+                | Effect::Relayed { .. }
+                | Effect::Overdue { .. }
                 | Effect::Heard { .. } => {}
                 Effect::LaterRun { run } => self.begin_later_run(member, run),
             }
@@ -324,6 +329,9 @@ impl<M: Protocol> World<M> {
         self.bytes += (message.len() + OVERHEAD) as u64;
         if let Some(kept) = &mut self.kept {
             kept.push((from, to, message.clone()));
+        }
+        if self.broken_paths.contains(&(from, to)) {
+            return;
         }
         let copies = 1 + usize::from(self.rng.random_range(0..1000) < self.doubled);
         for _ in 0..copies {

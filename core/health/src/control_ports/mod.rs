@@ -89,7 +89,7 @@ pub struct Signs {
     pub is_doubted: bool,
     /// When gossip first saw the node's current incarnation.
     pub since_ms: u64,
-    /// When something other than gossip last came from the node.
+    /// When something else last came from the node: on another port, or through another node.
     pub other_ms: Option<u64>,
     /// When a session with this manager last failed because it was not reached.
     pub lost_ms: Option<u64>,
@@ -322,7 +322,7 @@ impl ProbeSeries {
         Self { began_ms: now, sent_ms: now, probes: 0, misses: 0, is_examination: false }
     }
 
-    /// A probe counts as missed only if something other than gossip has arrived since it was sent.
+    /// A probe counts as missed only if another sign of life has arrived since it was sent.
     fn is_last_probe_missed(&self, now: u64, signs: &Signs) -> bool {
         let is_past_grace = now >= signs.since_ms + GRACE_MS;
         is_past_grace && signs.other_ms.is_some_and(|at| at >= self.sent_ms)

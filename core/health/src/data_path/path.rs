@@ -5,8 +5,8 @@
 //! another turn follows every 150 ms.
 //!
 //! An unanswered turn counts as a miss only if the node has shown a sign of life in the meantime, so neither a dead nor a
-//! paused node is reported. Ten misses make a fault. Even if every tenth packet is lost, that happens by chance only
-//! once in 16 million probes.
+//! paused node is reported. That sign may come through a third node, because a path can lose gossip too. Ten misses make a fault.
+//! Even if every tenth packet is lost, that happens by chance only once in 16 million probes.
 
 use super::frame::SMALL;
 use super::loss::LossTest;
@@ -33,6 +33,9 @@ const SUSPICIOUS_MISSES: u8 = 3;
 const MISSES_BEFORE_TESTS: u8 = 2;
 /// A probe ends after this many hellos in a row without an answer or a miss, because the node shows no sign of life.
 const MAX_QUIET: u8 = 40;
+/// [`MAX_QUIET`] for a suspect that has shown no sign of life during the probe. A broken path makes a node suspect too, so its response
+/// through a third node must have time to arrive.
+const MAX_QUIET_SUSPECT: u8 = 8;
 /// [`MAX_QUIET`] during an examination.
 const MAX_QUIET_EXAMINED: u8 = 20;
 /// The maximum number of turns of a probe during an examination, which takes six seconds at most. A node that is
@@ -52,12 +55,14 @@ const COMMON_SIZES_PER_TURN: usize = 6;
 /// A node's liveness according to gossip. Times are on the clock of [`super::DataPath`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Life {
-    /// When the last message from the node itself arrived.
+    /// When the last message from the node arrived, directly or as a response through another node.
     pub heard_ms: Option<u64>,
     /// When gossip first saw the node's current incarnation.
     pub since_ms: u64,
     /// The node is suspect or down.
     pub is_doubted: bool,
+    /// Other nodes do not reach it either.
+    pub is_down: bool,
 }
 
 /// Why packets do not get through, as far as this node can tell.
@@ -276,7 +281,8 @@ impl Path {
         let max_misses = if self.fault.is_some() { MISSES_TO_CONFIRM } else { MISSES };
         let max_partial_turns = if self.largest.is_some() { MISSES_TO_CONFIRM } else { MAX_PARTIAL_TURNS };
         let max_quiet = if probe.is_examination { MAX_QUIET_EXAMINED } else { MAX_QUIET };
-        let seems_dead = life.is_doubted && probe.misses == 0 && !probe.is_answered;
+        let is_given_up = life.is_down || (life.is_doubted && probe.quiet_turns >= MAX_QUIET_SUSPECT);
+        let seems_dead = is_given_up && probe.misses == 0 && !probe.is_answered;
         if probe.misses >= max_misses {
             Some(ProbeResult::AllLost)
         } else if probe.partial_turns >= max_partial_turns {

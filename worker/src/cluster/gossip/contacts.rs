@@ -1,4 +1,4 @@
-//! Records when this node last had direct contact with each other node, for the checks of control ports and of the data path.
+//! Records when this node last had contact with each other node, for the checks of control ports and of the data path.
 //! Also records the packet sizes that hosts announced when they connected to the gossip port, and the tunnels' probes of that port.
 
 use parking_lot::Mutex;
@@ -23,6 +23,8 @@ pub(crate) struct Contact {
     pub heard: Option<Instant>,
     /// The other node answered a probe that was sent for a check.
     pub answered: Option<Instant>,
+    /// The other node answered such a probe through a third node.
+    pub relayed: Option<Instant>,
     /// The other node did not answer a regular probe directly.
     pub missed: Option<Instant>,
     /// This node heard that the other has started.

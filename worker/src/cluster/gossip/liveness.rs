@@ -103,6 +103,10 @@ impl Liveness {
         self.doubted.lock().contains_key(node)
     }
 
+    pub(crate) fn is_down(&self, node: &NodeId) -> bool {
+        self.doubted.lock().get(node) == Some(&Verdict::Down)
+    }
+
     pub(crate) fn doubted(&self) -> BTreeMap<NodeId, Verdict> {
         self.doubted.lock().clone()
     }

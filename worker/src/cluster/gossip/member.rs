@@ -256,6 +256,7 @@ impl LocalMember {
         let unanswered = self.probed.replace((member, Instant::now()));
         if let Some((silent, _)) = unanswered {
             self.liveness.contacts.note(silent.node(), |contact, now| contact.missed = Some(now));
+            self.liveness.contacts.greet([silent.node()]);
         }
     }
 
@@ -283,6 +284,10 @@ impl LocalMember {
                 self.liveness.contacts.note(of.node(), |contact, now| contact.started = Some(now));
             }
             Effect::Heard { of, asks, answers } => self.note_heard(of.node(), asks, answers),
+            Effect::Relayed { of } => {
+                self.liveness.contacts.note(of.node(), |contact, now| contact.relayed = Some(now));
+            }
+            Effect::Overdue { of } => self.liveness.contacts.greet([of.node()]),
             Effect::Probe { of } => self.note_probe(of),
             Effect::LaterRun { run } => self.later_run = self.later_run.max(Some(run)),
             Effect::Answer { of } => self.note_answer(of),

@@ -140,14 +140,14 @@ impl SignReader<'_> {
         let to_ms = |at: Instant| ms(at.saturating_duration_since(self.begun));
         let contact = self.liveness.contacts.of(node);
         let heard_in_session = self.session.heard.filter(|(manager, _)| manager == node).map(|(_, at)| at);
-        let last_sign_besides_gossip = contact.greeted.max(heard_in_session);
+        let last_other_sign = contact.greeted.max(contact.relayed).max(heard_in_session);
         Signs {
             gossip_ms: contact.heard.map(to_ms),
             answered_ms: contact.answered.map(to_ms),
             missed_ms: contact.missed.map(to_ms),
             is_doubted: self.liveness.is_doubted(node),
             since_ms: contact.started.map_or(0, to_ms),
-            other_ms: last_sign_besides_gossip.map(to_ms),
+            other_ms: last_other_sign.map(to_ms),
             lost_ms: self.session.lost.get(node).copied().map(to_ms),
             round_trip: contact.round_trip.map(|(at, took)| (to_ms(at), ms(took))),
         }

@@ -202,9 +202,13 @@ impl DataPathTask {
         let life = |node: &NodeId| {
             let contact = liveness.contacts.of(node);
             Life {
-                heard_ms: contact.heard.map(|at| ms(at.saturating_duration_since(begun))),
+                heard_ms: contact
+                    .heard
+                    .max(contact.relayed)
+                    .map(|at| ms(at.saturating_duration_since(begun))),
                 since_ms: contact.started.map_or(0, |at| ms(at.saturating_duration_since(begun))),
                 is_doubted: liveness.is_doubted(node),
+                is_down: liveness.is_down(node),
             }
         };
         for effect in self.path.tick(now, &life) {
