@@ -51,6 +51,8 @@ pub enum Action {
 pub enum Object {
     /// How many seconds connection tracking remembers a flow in each state.
     Timeouts { name: &'static str, protocol: Protocol, seconds: Vec<(FlowState, u32)> },
+    /// A set of IPv4 addresses that rules add to. Only a [`Rule::Text`] can refer to it.
+    RecentAddresses { name: &'static str, timeout_ms: u64 },
 }
 
 /// A state of a flow in connection tracking.
@@ -169,6 +171,10 @@ impl Display for Object {
                 write_list(f, seconds, |f, (state, seconds)| write!(f, "{} : {seconds}", state.name))?;
                 f.write_str("\n  }")
             }
+            Self::RecentAddresses { name, timeout_ms } => write!(
+                f,
+                "set {name} {{ type ipv4_addr; size 65535; flags dynamic, timeout; timeout {timeout_ms}ms; }}"
+            ),
         }
     }
 }

@@ -52,6 +52,7 @@ pub use netfilter::owned_redirects::OwnedRedirects;
 pub use netfilter::policy_counts::{DeniedCount, RuleCount, denied_counts, rule_counts};
 pub use netfilter::redirect::{LoadedRedirect, PortRedirect};
 pub use netfilter::rule_trace::RuleTrace;
+pub use netfilter::stalled_targets::stalled_targets;
 pub use netfilter::tables::ensure as ensure_table;
 pub use netlink::routes::host_routes;
 pub use notifications::arrival::InterfaceArrival;

@@ -153,6 +153,7 @@ fn begin_tasks(host: &Arc<WorkerContext>, shutdown: &Shutdown, answerer: Answere
     tasks.spawn(mesh::reset_lost_connections(balancer.clone(), liveness.clone(), live, stop.clone()));
     tasks.spawn(gossip::store_avoided(liveness.clone(), config.avoided_nodes_file(), stop.clone()));
     tasks.spawn(health::find_silent_hosts(host.clone()));
+    tasks.spawn(health::probe_stalled_targets(host.clone()));
     tasks.spawn(sandbox::keep_router(host.clone()));
     tasks.spawn(edge::keep_proxy(host.clone()));
     tasks.spawn(mesh::watch_shadowed(balancer.clone(), host.sandboxes.store.clone(), stop.clone()));

@@ -57,6 +57,10 @@ impl MeshTarget {
         (self.number > 0).then(|| self.mesh.clone())
     }
 
+    pub(crate) fn router(&self) -> Option<SandboxId> {
+        self.mesh.router.map(|(sandbox, _)| sandbox)
+    }
+
     /// True on an edge node, and if a published port can be reached only through a router on this node.
     pub(crate) fn needs_router(&self) -> bool {
         self.mesh.needs_router()

@@ -22,6 +22,7 @@ mod return_path;
 mod router;
 mod service;
 mod source_ports;
+mod stalled_targets;
 mod timeouts;
 mod virtual_addresses;
 
@@ -38,6 +39,7 @@ pub use return_path::{
     EndpointPath, RETURN_TABLE, ReturnPath, Routing, RoutingRule, Selector, SourceRoute, TableRoute,
 };
 pub use service::{Hop, HostTarget, Mesh, Service};
+pub use stalled_targets::{SET_CALLED, SET_RESPONDED, STALL_CHECK_MS, nodes_of_targets};
 pub use timeouts::{TIMEOUTS_TABLE, timeouts};
 pub use virtual_addresses::VirtualService;
 

@@ -6,6 +6,7 @@
 use super::balancing::{dispatch_rule, dnat_ports};
 use super::eligible::Eligible;
 use super::service::Hop;
+use super::stalled_targets::record_calls;
 use super::{Destination, INSIDE_TABLE, Table};
 use crate::GATEWAY_IFNAME;
 use crate::rules::false_resets;
@@ -52,7 +53,7 @@ pub fn table(eligible: &BTreeMap<HostPort, Eligible<Hop>>, keeps_source: Option<
     for (port, hops) in eligible {
         table = table.with_redirect(Destination::Port(*port), targets(&hops.kept));
     }
-    table
+    record_calls(table)
 }
 
 fn rule(port: HostPort, hops: &[Hop]) -> Option<String> {

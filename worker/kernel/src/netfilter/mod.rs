@@ -12,6 +12,7 @@ pub mod owned_redirects;
 pub mod policy_counts;
 pub mod redirect;
 pub mod rule_trace;
+pub mod stalled_targets;
 pub mod tables;
 mod transaction;
 pub mod translation;

@@ -35,8 +35,14 @@ impl<'t> TypedTable<'t> {
 
     /// Adds the same contents as `nft` does for [`Table::creation`].
     pub(super) fn add_to(&self, transaction: &mut Transaction<'_>) {
-        for Object::Timeouts { name, protocol, seconds } in &self.table.objects {
-            transaction.timeouts(name, *protocol, seconds);
+        for object in &self.table.objects {
+            match object {
+                Object::Timeouts { name, protocol, seconds } => {
+                    transaction.timeouts(name, *protocol, seconds)
+                }
+                // No typed rule uses such a set.
+                Object::RecentAddresses { .. } => {}
+            }
         }
         for chain in &self.table.chains {
             transaction.chain(&chain.name, chain.hook);

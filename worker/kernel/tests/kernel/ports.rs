@@ -10,7 +10,9 @@ use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::Duration;
-use swarm_kernel::{conntrack_setting, delete_outdated_flows, delete_unanswered, ensure_table};
+use swarm_kernel::{
+    conntrack_setting, delete_outdated_flows, delete_unanswered, ensure_table, stalled_targets,
+};
 use swarm_model::VirtualAddress;
 use swarm_netns::NetNs;
 use swarm_overlay::IndexedAssignment;
@@ -240,6 +242,24 @@ fn unanswered_connection_reaches_the_new_target() {
     must(&a, "nft delete table ip broken");
     open.client.write_all(b"b").unwrap();
     open.server.read_exact(&mut [0]).unwrap();
+}
+
+#[test]
+fn router_lists_only_the_targets_that_do_not_respond() {
+    let world = World::new(2, 1500);
+    let id = net::id(3, 1);
+    let mesh = Mesh { router: Some((id, [172, 18, 0, 2].into())), ..Mesh::default() };
+    let table = mesh.tables(&Default::default(), &Default::default()).inside[&id].clone();
+    let router = &world.hosts[0].ns;
+    let stalled = || router.run(stalled_targets).unwrap().unwrap();
+    assert!(stalled().is_empty(), "there is no table yet");
+    router.run(|| ensure_table(INSIDE_TABLE, Some(&table))).unwrap().unwrap();
+    net::eventually("only the silent target is listed", || {
+        call_briefly(router, "192.0.2.77:80").unwrap_err();
+        call_briefly(router, "192.0.2.2:80").unwrap_err();
+        stalled().into_iter().eq([IpAddr::from([192, 0, 2, 77])])
+    });
+    net::eventually("it is forgotten", || stalled().is_empty());
 }
 
 /// How long connection tracking keeps the flows to this port, in seconds.

@@ -12,6 +12,7 @@ mod join;
 mod sandboxes;
 mod silent_hosts;
 mod socket_mounts;
+mod stalled_targets;
 
 pub(crate) use control_ports::check_control_ports;
 pub(crate) use data_path::check_data_path;
@@ -22,6 +23,7 @@ pub(crate) use join::data_path_warning;
 pub(crate) use sandboxes::check_sandboxes;
 pub(crate) use silent_hosts::find_silent_hosts;
 pub(crate) use socket_mounts::check_socket_mounts;
+pub(crate) use stalled_targets::probe_stalled_targets;
 
 use std::time::Duration;
 use swarm_health::NodeRef;
