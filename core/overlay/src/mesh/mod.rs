@@ -13,6 +13,7 @@
 
 mod balancing;
 mod client_addresses;
+mod conflicting_clients;
 mod eligible;
 mod host;
 mod http_routes;
@@ -21,12 +22,14 @@ mod return_path;
 mod router;
 mod service;
 mod source_ports;
+mod stalled_targets;
 mod timeouts;
 mod virtual_addresses;
 
 pub use crate::table::Table;
 pub use crate::table::flow::{Destination, Flow, Redirect};
 pub use client_addresses::ClientAddresses;
+pub use conflicting_clients::ConflictingClients;
 pub use eligible::{Eligible, Standing};
 pub(crate) use eligible::{Rank, choose};
 pub use host::shadows;
@@ -36,6 +39,7 @@ pub use return_path::{
     EndpointPath, RETURN_TABLE, ReturnPath, Routing, RoutingRule, Selector, SourceRoute, TableRoute,
 };
 pub use service::{Hop, HostTarget, Mesh, Service};
+pub use stalled_targets::{SET_CALLED, SET_RESPONDED, STALL_CHECK_MS, nodes_of_targets};
 pub use timeouts::{TIMEOUTS_TABLE, timeouts};
 pub use virtual_addresses::VirtualService;
 
