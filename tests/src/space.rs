@@ -126,7 +126,7 @@ impl Space {
 
     /// Suspends every process and drops every incoming packet for a while, as when a virtual machine is paused.
     pub fn pause(&self, time: Duration) -> Result<()> {
-        let chain = "chain all { type filter hook ingress device eth0 priority 0; policy drop; }";
+        let chain = "chain incoming { type filter hook ingress device eth0 priority 0; policy drop; }";
         let seconds = time.as_secs_f64();
         let script = format!(
             "set -e; nft 'table netdev paused {{ {chain}; }}'; kill -STOP -1; sleep {seconds}; nft delete table netdev paused; kill -CONT -1"
