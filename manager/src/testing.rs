@@ -39,7 +39,7 @@ pub fn worker(number: u8, state: NodeState) -> Node {
         is_cut_off: false,
         tunnel: None,
         announced_stop: false,
-        last_down_ms: 0,
+        last_absence: None,
     }
 }
 

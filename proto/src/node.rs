@@ -58,7 +58,7 @@ impl TryFrom<v1::Node> for model::Node {
             is_cut_off: false,
             tunnel: None,
             announced_stop: false,
-            last_down_ms: 0,
+            last_absence: None,
             engine: node.engine.map(Into::into),
         })
     }

@@ -139,7 +139,7 @@ prop_compose! {
         let (revision, features) = numbers;
         Node {
             id, hostname, role, availability, labels, addr, data_path_addr, version, status, manager, joined_ms,
-            revision, features, incarnation: None, engine, keeps_stuck_tasks: false, is_cut_off: false, tunnel: None, announced_stop: false, last_down_ms: 0,
+            revision, features, incarnation: None, engine, keeps_stuck_tasks: false, is_cut_off: false, tunnel: None, announced_stop: false, last_absence: None,
         }
     }
 }

@@ -187,7 +187,8 @@ pub use network_labels::{
 pub use new_name::{ReservedName, check_network_name, check_new_name, is_localhost};
 pub use nft_rule::without_counters;
 pub use node::{
-    Availability, ManagerInfo, MemberState, Node, NodeState, NodeStatus, NodeUpdate, Role, UnknownValue,
+    Absence, Availability, ManagerInfo, MemberState, Node, NodeState, NodeStatus, NodeUpdate, Role,
+    UnknownValue,
 };
 pub use one_off::{ONE_OFF_LABEL, OneOff, is_one_off};
 pub use placement::{Comparison, Constraint, ConstraintError, NodeProperty, PlacementRules};

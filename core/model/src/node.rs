@@ -1,7 +1,6 @@
 //! The record of a node. It is written when the node is admitted. The comment on each field says who changes the field later. A
 //! recovery of the cluster may change fields too.
 
-use crate::zero::is_zero;
 use crate::{Engine, Incarnation, Labels, MemberTunnel, NodeId, NodeTunnel, TunnelIdentity};
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -63,9 +62,9 @@ pub struct Node {
     /// Since `SERVICES_LEVEL`.
     #[serde(default)]
     pub announced_stop: bool,
-    /// When it last became Down; 0 if it never has. Changed with `status`. Since `RESCHEDULE_LEVEL`.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub last_down_ms: u64,
+    /// The last time that it was Down, or its engine did not respond. Changed with `status` and `engine`. Since `RESCHEDULE_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_absence: Option<Absence>,
     /// `None` while encryption is off. Changed by the manager with which the node has its session. Since `TUNNELS_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tunnel: Option<Box<NodeTunnel>>,
@@ -130,6 +129,13 @@ pub struct NodeStatus {
     pub message: String,
     /// When it entered the state, in milliseconds since 1970.
     pub since_ms: u64,
+}
+
+/// In milliseconds since 1970.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Absence {
+    pub began_ms: u64,
+    pub ended_ms: Option<u64>,
 }
 
 /// A manager as a member of Raft.

@@ -232,7 +232,7 @@ mod tests {
             is_cut_off: false,
             tunnel: None,
             announced_stop: false,
-            last_down_ms: 0,
+            last_absence: None,
         }
     }
 

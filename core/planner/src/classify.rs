@@ -36,7 +36,7 @@ pub struct SlotTasks<'a> {
     pub old: Option<(&'a Task, Replacement)>,
     /// Left over from replacements that were not finished. They stop without being replaced.
     pub superseded: Vec<&'a Task>,
-    /// On lost nodes, stranded, or beside `current` on a node that has not recovered yet. `lost` decides when they stop.
+    /// On lost nodes, stranded, or beside a rival on a node that has not recovered yet. `lost` decides when they stop.
     pub lost: Vec<&'a Task>,
     /// Told to stop, with a container that may still run.
     pub stopping: Vec<&'a Task>,
@@ -75,38 +75,42 @@ impl<'a> SlotTasks<'a> {
                 current.push(task);
             }
         }
-        sets.choose_current(view, current, &mut old);
+        sets.set_doubtful_aside(view, &mut current, |task| task);
+        sets.set_doubtful_aside(view, &mut old, |(task, _)| task);
+        sets.choose_current(current, &mut old);
         sets.choose_old(old, slot.record.as_ref().map(|record| record.version));
         sets
     }
 
-    /// The task that has come furthest keeps the slot, and the others are superseded. Exceptions: a task whose record may be outdated
-    /// still counts as lost. And while the best task is held, one that keeps failing goes to `old`, so that it stops only when its
-    /// successor is ready.
-    fn choose_current(
+    /// A task whose record may be outdated must not displace a rival, so it still counts as lost. One candidate always remains.
+    fn set_doubtful_aside<T>(
         &mut self,
         view: &ServiceView<'a>,
-        mut tasks: Vec<&'a Task>,
-        old: &mut Vec<(&'a Task, Replacement)>,
+        rivals: &mut Vec<T>,
+        task_of: impl Fn(&T) -> &'a Task,
     ) {
-        let is_in_doubt = |task: &Task| !is_confirmed(view, task) && is_kept(view, task);
+        let is_in_doubt = |rival: &T| !is_confirmed(view, task_of(rival)) && is_kept(view, task_of(rival));
+        rivals.sort_by_key(|rival| {
+            (is_in_doubt(rival), !task_of(rival).is_running(), task_of(rival).created_ms)
+        });
+        while rivals.len() > 1
+            && let Some(rival) = rivals.pop_if(|rival| is_in_doubt(rival))
+        {
+            self.lost.push(task_of(&rival));
+        }
+    }
+
+    /// The task that has come furthest keeps the slot, and the others are superseded. Exception: while that task is held, a task that
+    /// keeps failing goes to `old`, so that it stops only when its successor is ready.
+    fn choose_current(&mut self, mut tasks: Vec<&'a Task>, old: &mut Vec<(&'a Task, Replacement)>) {
         tasks.sort_by_key(|task| {
-            (
-                is_in_doubt(task),
-                !task.is_running(),
-                keeps_failing(task),
-                task.is_held,
-                task.status.since_ms,
-                task.id,
-            )
+            (!task.is_running(), keeps_failing(task), task.is_held, task.status.since_ms, task.id)
         });
         let mut tasks = tasks.into_iter();
         let Some(kept) = tasks.next() else { return };
         self.current = Some(kept);
         for task in tasks {
-            if is_in_doubt(task) {
-                self.lost.push(task);
-            } else if kept.is_held && keeps_failing(task) {
+            if kept.is_held && keeps_failing(task) {
                 old.push((task, Replacement::Failing));
             } else {
                 self.superseded.push(task);

@@ -4,25 +4,24 @@
 //! slot if its node returns first. Only a task that must not run twice is told to stop as soon as its replacement is placed.
 
 use crate::obstacle::{Blocked, Prospect, WaitCause};
-use crate::outage::Outage;
+use crate::outage::Outages;
 use crate::presence::{Presence, RECOVERY_MS};
 use crate::slots::{ServiceView, SlotView};
 use crate::{anonymous, volumes};
 use alloc::format;
-use core::cell::OnceCell;
 use swarm_model::duration::exact_ms;
-use swarm_model::{NodeState, RESCHEDULE_AFTER_LABEL, Task, parse_reschedule_after};
+use swarm_model::{NodeState, PublishMode, RESCHEDULE_AFTER_LABEL, Task, parse_reschedule_after};
 use swarm_services::{DataKind, data_left_behind};
 
 /// Holds back the replacements of tasks whose nodes may return.
 #[derive(Default)]
 pub struct Patience {
-    outage: OnceCell<Option<Outage>>,
+    outages: Outages,
 }
 
 impl Patience {
     /// Why and for how long the slot of this lost task gets no other one. A task that does not run is not worth a wait.
-    pub fn wait_for(&self, view: &ServiceView<'_>, task: &Task) -> Option<(Blocked, u64)> {
+    pub fn wait_for(&mut self, view: &ServiceView<'_>, task: &Task) -> Option<(Blocked, u64)> {
         let node = view.state.node(&task.node)?;
         if node.status.state != NodeState::Down || node.is_drained() || !task.status.has_running_container() {
             return None;
@@ -33,11 +32,11 @@ impl Patience {
         let (reason, left_ms) = match after_ms.saturating_sub(view.now_ms.abs_diff(node.status.since_ms)) {
             0 => (
                 format!("waiting for {host} to return, because many nodes have vanished at once"),
-                self.outage.get_or_init(|| Outage::of(view)).and_then(|outage| outage.left_ms(node))?,
+                self.outages.left_ms(view, node)?,
             ),
             left_ms => (format!("waiting up to {} for {host} to return", exact_ms(after_ms)), left_ms),
         };
-        Some((Blocked::new(WaitCause::Daemon, Prospect::Soon, reason), left_ms))
+        Some((Blocked::new(WaitCause::DownNode, Prospect::NodeUnavailable, reason), left_ms))
     }
 }
 
@@ -49,13 +48,25 @@ fn reschedule_after_ms(view: &ServiceView<'_>) -> u64 {
 
 /// True if the lost task stays wanted beside its replacement.
 pub fn is_kept(view: &ServiceView<'_>, task: &Task) -> bool {
-    task.status.has_running_container() && task.volumes.is_empty() && view.may_run_twice(task)
+    task.status.has_running_container()
+        && task.volumes.is_empty()
+        && view.may_run_twice(task)
+        && !has_dropped_port(view, task)
 }
 
-/// `Some` while the task's node has only just returned: the time until its record can be trusted again. The host may have rebooted, and
+/// True if the task has a port of the routing mesh that its service has dropped. Another service may be waiting for that port.
+fn has_dropped_port(view: &ServiceView<'_>, task: &Task) -> bool {
+    let is_dropped = |number: u16| view.service.spec.ports.iter().all(|port| port.published != Some(number));
+    let ports = view.service.spec_of(task.version).into_iter().flat_map(|spec| &spec.ports);
+    ports.filter(|port| port.mode == PublishMode::Ingress).filter_map(|port| port.published).any(is_dropped)
+}
+
+/// `Some` while the task's node or engine has only just returned: the time until its record can be trusted again. The host may have rebooted, and
 /// be about to report that, or may vanish again.
 pub fn returning_for_ms(view: &ServiceView<'_>, task: &Task) -> Option<u64> {
-    let since_ms = view.state.node(&task.node)?.status.since_ms;
+    let node = view.state.node(&task.node)?;
+    let since_ms =
+        node.status.since_ms.max(node.last_absence.and_then(|absence| absence.ended_ms).unwrap_or(0));
     let left_ms = RECOVERY_MS.saturating_sub(view.now_ms.abs_diff(since_ms));
     (view.presence(task).is_present() && since_ms > task.reported_ms && left_ms > 0).then_some(left_ms)
 }

@@ -131,8 +131,10 @@ pub enum WaitCause {
     SchedulingPaused,
     /// Another task has to exit first, or a volume has to arrive. That is part of a normal replacement.
     Predecessor,
-    /// A node's daemon has to return first, unless the node is given up.
+    /// A node's daemon has to return first, or its host has to fail.
     Daemon,
+    /// The slot's task is on a Down node that has time left to return.
+    DownNode,
     /// A site that has to stop first waits for the rest of its release.
     Backend,
     /// The `pre_start` steps have not succeeded, or the canaries are not promoted, and the slot has no other version to run.

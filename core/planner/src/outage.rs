@@ -3,7 +3,9 @@
 
 use crate::presence::Presence;
 use crate::slots::ServiceView;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::ops::RangeInclusive;
 use swarm_model::{Node, NodeState};
 
 /// Their tasks wait for this long after one of the nodes has vanished or returned.
@@ -11,48 +13,54 @@ const PATIENCE_MS: u64 = 30_000;
 /// Nodes that are cut off together become Down within this many heartbeats of each other.
 const HEARTBEATS_APART: u64 = 5;
 
-#[derive(Debug, Clone, Copy)]
-pub struct Outage {
-    /// A node that was Down before this time has failed by itself.
-    began_ms: u64,
-    left_ms: u64,
-}
+/// The results by the second in which a node vanished, so that thousands of nodes share a few searches.
+#[derive(Default)]
+pub struct Outages(BTreeMap<u64, Option<u64>>);
 
-impl Outage {
-    /// `Some` while at least two, and at least half, of the nodes that suit the service are in one.
-    pub fn of(view: &ServiceView<'_>) -> Option<Self> {
-        let state = view.state;
-        let mut nodes: Vec<&Node> =
-            state.nodes().filter(|node| node.engine.is_some() && view.suits(node)).collect();
-        let has_vanished = |node: &Node| Presence::of(state, node, view.now_ms) == Presence::Lost;
-        let latest_ms =
-            nodes.iter().filter(|node| has_vanished(node)).map(|node| node.status.since_ms).max()?;
-        let heartbeat_ms = state.cluster()?.settings.heartbeat_of_each_ms(state.nodes().count());
-        let began_ms = latest_ms.saturating_sub(HEARTBEATS_APART * heartbeat_ms);
-        nodes.retain(|node| !has_vanished(node) || node.status.since_ms >= began_ms);
-        let has_returned = |node: &Node| {
-            node.status.state == NodeState::Ready
-                && node.last_down_ms >= began_ms
-                && node.status.since_ms >= latest_ms
-        };
-        let affected =
-            nodes.iter().filter(|node| has_vanished(node) || has_returned(node) || is_vanishing(view, node));
-        let changes_ms: Vec<u64> = affected.map(|node| node.status.since_ms).collect();
-        let is_many = changes_ms.len() >= 2 && changes_ms.len() * 2 >= nodes.len();
-        let left_ms = PATIENCE_MS.saturating_sub(view.now_ms.abs_diff(*changes_ms.iter().max()?));
-        (is_many && left_ms > 0).then_some(Self { began_ms, left_ms })
-    }
-
-    /// How much longer the tasks of this Down node wait.
-    pub fn left_ms(self, node: &Node) -> Option<u64> {
-        (node.status.since_ms >= self.began_ms).then_some(self.left_ms)
+impl Outages {
+    /// How much longer the tasks of this Down node wait. `None` unless at least two, and at least half, of the nodes that suit the
+    /// service have vanished together with it.
+    pub fn left_ms(&mut self, view: &ServiceView<'_>, node: &Node) -> Option<u64> {
+        let began_ms = node.last_absence.filter(|absence| absence.ended_ms.is_none())?.began_ms;
+        *self.0.entry(began_ms / 1_000).or_insert_with(|| left_ms(view, began_ms))
     }
 }
 
-/// A node that is only looking for a successor of its manager does not count.
-fn is_vanishing(view: &ServiceView<'_>, node: &Node) -> bool {
+fn left_ms(view: &ServiceView<'_>, began_ms: u64) -> Option<u64> {
     let state = view.state;
-    let manager = state.session(&node.id).and_then(|session| state.node(&session.manager));
-    Presence::of(state, node, view.now_ms) == Presence::Silent
-        && manager.is_some_and(|manager| manager.id == node.id || manager.status.state == NodeState::Ready)
+    let apart_ms = HEARTBEATS_APART * state.cluster()?.settings.heartbeat_of_each_ms(state.nodes().count());
+    let together_ms = began_ms.saturating_sub(apart_ms)..=began_ms.saturating_add(apart_ms);
+    let has_failed_earlier =
+        |node: &Node| node.status.state == NodeState::Down && node.status.since_ms < *together_ms.start();
+    let nodes: Vec<&Node> = state
+        .nodes()
+        .filter(|node| node.engine.is_some() && view.suits(node) && !has_failed_earlier(node))
+        .collect();
+    let changes_ms: Vec<u64> =
+        nodes.iter().filter_map(|node| last_change_ms(view, node, began_ms, &together_ms)).collect();
+    let is_many = changes_ms.len() >= 2 && changes_ms.len() * 2 >= nodes.len();
+    let left_ms = PATIENCE_MS.saturating_sub(view.now_ms.abs_diff(*changes_ms.iter().max()?));
+    (is_many && left_ms > 0).then_some(left_ms)
+}
+
+/// When the node vanished or returned. `None` if it has no part in the outage.
+fn last_change_ms(
+    view: &ServiceView<'_>,
+    node: &Node,
+    began_ms: u64,
+    together_ms: &RangeInclusive<u64>,
+) -> Option<u64> {
+    let since_ms = node.status.since_ms;
+    let absence = node.last_absence.filter(|absence| together_ms.contains(&absence.began_ms));
+    match Presence::of(view.state, node, view.now_ms) {
+        Presence::Lost if absence.is_some() => Some(since_ms),
+        Presence::Silent if together_ms.contains(&since_ms) && has_live_manager(view, node) => Some(since_ms),
+        _ => absence?.ended_ms.filter(|ended_ms| *ended_ms >= began_ms),
+    }
+}
+
+/// Otherwise the node may only be looking for another manager.
+fn has_live_manager(view: &ServiceView<'_>, node: &Node) -> bool {
+    let manager = view.state.session(&node.id).and_then(|session| view.state.node(&session.manager));
+    manager.is_some_and(|manager| manager.id == node.id || manager.status.state == NodeState::Ready)
 }

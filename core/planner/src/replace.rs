@@ -360,8 +360,10 @@ impl<'v, 'a> Replacer<'v, 'a> {
         let idle_evicted = target.old_if(Replacement::Evicted).filter(|old| !old.is_running());
         let stops_first = idle_evicted.is_some() || self.stops_first(target);
         let spot = self.placer.find(target, stops_first)?;
-        self.check_patience(target)?;
         let is_old_serving = target.tasks.is_old_serving();
+        if !is_old_serving {
+            self.check_patience(target)?;
+        }
         let only_gets_image = target.awaits_hook && !target.hosts_hook;
         let awaits_exits = self.is_any_stopping || only_gets_image || !self.has_turn(target);
         if spot.needs_their_room && !stops_first && is_old_serving && awaits_exits {

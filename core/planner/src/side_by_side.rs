@@ -101,8 +101,10 @@ pub fn has_lost_last_task(view: &ServiceView<'_>) -> bool {
     let service = view.service;
     let is_new = |task: &Task| task.version == service.version;
     let was_interrupted = |old: &Task, new: &Task| {
-        let lost_ms = view.state.node(&old.node).map_or(0, |node| node.status.since_ms);
-        view.is_lost(old) && new.created_ms < lost_ms && new.status.has_had_container()
+        let absence = view.state.node(&old.node).and_then(|node| node.last_absence);
+        view.is_lost(old)
+            && absence.is_some_and(|absence| new.reported_ms <= absence.began_ms)
+            && new.status.has_had_container()
     };
     let was_on_trial = |slot: &SlotView<'_>| {
         let mut old = slot.live().filter(|task| !is_new(task) && task.is_running());

@@ -1,6 +1,7 @@
 //! The facts from which a release is decided. Both the replicated state and the API of every released manager provide them.
 
 use alloc::collections::BTreeMap;
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{FailureReason, HookState, ServiceUpdate, TaskState, TaskStatus};
@@ -87,6 +88,8 @@ pub struct TaskFacts {
     pub hostname: String,
     /// False while its node or the node's engine is down.
     pub is_reachable: bool,
+    /// Its status is only the last known one, and it is due for a replacement.
+    pub is_lost: bool,
     /// It has the service's current version.
     pub is_current: bool,
     pub slot: u32,
@@ -98,7 +101,12 @@ pub struct TaskFacts {
 
 impl ServiceFacts {
     pub(crate) fn current(&self) -> impl DoubleEndedIterator<Item = &TaskFacts> {
-        self.tasks.iter().filter(|task| task.wanted && task.is_current)
+        self.live().filter(|task| task.is_current)
+    }
+
+    /// The tasks that are wanted, and are not lost.
+    pub(crate) fn live(&self) -> impl DoubleEndedIterator<Item = &TaskFacts> {
+        self.tasks.iter().filter(|task| task.wanted && !task.is_lost)
     }
 
     /// The tasks that have not exited, and that its spec has no place for.
@@ -108,8 +116,11 @@ impl ServiceFacts {
             .filter(|task| task.is_active() && !(task.is_current && task.wanted && self.wanted > 0))
     }
 
+    /// A slot counts once, even while a task that has returned runs beside its replacement.
     pub(crate) fn running(&self) -> usize {
-        self.current().filter(|task| task.is_running()).count()
+        let running = self.current().filter(|task| task.is_running());
+        let (global, replicas): (Vec<_>, Vec<_>) = running.map(|task| task.slot).partition(|slot| *slot == 0);
+        global.len() + BTreeSet::from_iter(replicas).len()
     }
 
     pub(crate) fn is_in_update(&self) -> bool {
@@ -137,8 +148,8 @@ impl ServiceFacts {
         if self.is_job {
             return self.is_scheduled || self.completed >= self.wanted;
         }
-        let is_working = |task: &TaskFacts| task.wanted && (task.is_running() || task.is_between_runs());
-        self.wanted == 0 || self.completed > 0 || self.tasks.iter().any(is_working)
+        let is_working = |task: &TaskFacts| task.is_running() || task.is_between_runs();
+        self.wanted == 0 || self.completed > 0 || self.live().any(is_working)
     }
 }
 

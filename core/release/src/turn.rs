@@ -158,10 +158,8 @@ impl<'r> Pass<'r> {
 
     fn needs_recovery(&self, wait: &StepWait, other: &Standing<'_>) -> bool {
         let must_run = wait.is_required && matches!(wait.until, Until::Started | Until::Converged);
-        let has_started = |service: &ServiceFacts| {
-            wait.until == Until::Started
-                && service.has_started(service.tasks.iter().filter(|task| task.wanted))
-        };
+        let has_started =
+            |service: &ServiceFacts| wait.until == Until::Started && service.has_started(service.live());
         must_run
             && !self.facts.is_scheduling_paused
             && !other.service.is_some_and(|service| service.is_up() || has_started(service))

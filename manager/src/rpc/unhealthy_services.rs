@@ -220,7 +220,7 @@ fn unplaced(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrou
             Prospect::NoRoom => ServiceTrouble::NodesFull(waiting.reason),
             Prospect::NoMatch => ServiceTrouble::NoMatchingNode(waiting.reason),
         }),
-        WaitCause::Daemon => Some(ServiceTrouble::AwaitsDaemon(waiting.reason)),
+        WaitCause::Daemon | WaitCause::DownNode => Some(ServiceTrouble::AwaitsDaemon(waiting.reason)),
         WaitCause::NameOrPort => Some(ServiceTrouble::NameOrPortTaken(waiting.reason)),
         WaitCause::GaveUp => Some(ServiceTrouble::GaveUp(waiting.reason)),
         WaitCause::Volume => Some(volume_trouble(state, service, waiting)),

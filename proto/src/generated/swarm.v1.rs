@@ -7753,6 +7753,9 @@ pub struct Task {
     /// the scheduler waits for a node without its daemon before it places, starts or stops the task
     #[prost(bool, tag = "40")]
     pub awaits_daemon: bool,
+    /// it has not ended, but does not count as running, because its node is lost
+    #[prost(bool, tag = "41")]
+    pub is_lost: bool,
     /// only for a pending task without a node
     #[prost(message, optional, tag = "31")]
     pub unsuitable_nodes: ::core::option::Option<UnsuitableNodes>,

@@ -49,6 +49,7 @@ pub fn task_facts(task: &v1::Task, current_version: Option<u64>, nodes: &Nodes) 
     TaskFacts {
         hostname: nodes.hostname(&task.node),
         is_reachable: nodes.can_report(&task.node),
+        is_lost: task.is_lost,
         is_current: current_version == Some(task.version),
         slot: task.slot,
         wanted: task.wanted,

@@ -132,7 +132,7 @@ fn node(n: u8, faults: &[TunnelFault]) -> Node {
         engine: None,
         is_cut_off: false,
         announced_stop: false,
-        last_down_ms: 0,
+        last_absence: None,
         tunnel: Some(NodeTunnel { identity: None, step: STEP, faults: faults.into() }.into()),
     }
 }

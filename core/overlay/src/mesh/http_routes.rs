@@ -59,7 +59,16 @@ impl RouteChoice {
     pub fn of(candidates: &[RouteCandidate], avoided: &AvoidedNodes) -> Self {
         let may_respond =
             |one: &&RouteCandidate| matches!(one.standing.readiness, Readiness::Ready | Readiness::Unhealthy);
-        let usable: Vec<_> = candidates.iter().filter(may_respond).map(|one| (one.standing, one)).collect();
+        // Such a task stays ready until it has been replaced.
+        let has_failed = |one: &RouteCandidate| {
+            one.standing.is_absent && one.standing.avoidance(avoided) >= Some(Avoidance::Lost)
+        };
+        let usable: Vec<_> = candidates
+            .iter()
+            .filter(may_respond)
+            .filter(|one| !has_failed(one))
+            .map(|one| (one.standing, one))
+            .collect();
         let chosen = choose(&usable, avoided).new;
         let least_avoided = chosen.first().map(|one| one.standing.avoidance(avoided));
         let is_replaceable = |one: &&RouteCandidate| {
@@ -143,6 +152,26 @@ mod tests {
         assert_eq!(choice(&[Readiness::Unhealthy, Readiness::Ready], &[]).0, [2]);
         assert_eq!(choice(&[Readiness::Starting, Readiness::Unhealthy], &[]).0, [2]);
         assert!(choice(&[Readiness::Starting, Readiness::Paused, Readiness::Stopping], &[]).0.is_empty());
+    }
+
+    #[test]
+    fn requests_are_held_while_the_only_task_is_on_a_failed_host() {
+        let node = NodeId::from_random([1; 16]);
+        let targets = [false, true].map(|is_absent| {
+            let readiness = Readiness::Ready;
+            let standing = Standing {
+                node,
+                readiness,
+                is_drained: false,
+                is_absent,
+                is_encrypted: false,
+                is_fallback: false,
+            };
+            let address = SocketAddrV4::new(Ipv4Addr::LOCALHOST, 1);
+            let task = RouteCandidate { endpoint: EndpointId::from_random([1; 16]), standing, address };
+            RouteChoice::of(&[task], &[(node, [Avoidance::Lost].into())].into()).targets.len()
+        });
+        assert_eq!(targets, [1, 0]);
     }
 
     #[test]

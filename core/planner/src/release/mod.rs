@@ -2,6 +2,8 @@
 
 mod facts;
 
+#[cfg(test)]
+pub use facts::service_facts;
 pub use facts::stack_facts;
 
 use crate::revival::revival;

@@ -29,6 +29,12 @@ impl Cluster {
         (node, old, new)
     }
 
+    /// The node becomes Unknown.
+    fn miss(&mut self, n: u64) {
+        let message = String::new();
+        self.ask(Command::SetNodeStatus { node: id(n), state: NodeState::Unknown, message, session: None });
+    }
+
     fn wait(&mut self, ms: u64) {
         self.now_ms += ms;
         self.settle_for_now();
@@ -129,15 +135,7 @@ fn tasks_of_many_vanished_nodes_wait_while_those_return() {
 #[test]
 fn tasks_of_many_vanished_nodes_are_replaced_after_thirty_seconds() {
     let mut cluster = Cluster::with_slow_starts(replicated(5));
-    for node in [1, 2] {
-        let status = Command::SetNodeStatus {
-            node: id(node),
-            state: NodeState::Unknown,
-            message: String::new(),
-            session: None,
-        };
-        cluster.ask(status);
-    }
+    [1, 2].into_iter().for_each(|node| cluster.miss(node));
     cluster.lose(3);
     assert!(!cluster.lead(), "the first one that is Down");
     cluster.lose(1);
@@ -164,15 +162,7 @@ fn hosts_that_fail_one_after_another_are_replaced_at_once() {
 #[test]
 fn workers_that_look_for_another_manager_delay_no_failover() {
     let mut cluster = Cluster::with_slow_starts(replicated(5));
-    for node in [1, 2, 3] {
-        let status = Command::SetNodeStatus {
-            node: id(node),
-            state: NodeState::Unknown,
-            message: String::new(),
-            session: None,
-        };
-        cluster.ask(status);
-    }
+    [1, 2, 3].into_iter().for_each(|node| cluster.miss(node));
     cluster.lose(0);
     cluster.lead();
     assert_eq!(cluster.hosts(1), "h0 h1 h2 h3 h4 h4");
@@ -217,4 +207,94 @@ fn time_on_a_down_node_does_not_make_a_version_stable() {
     cluster.fail(cluster.live(1)[0].id);
     cluster.lead();
     assert!(!cluster.service(1).is_good);
+}
+
+#[test]
+fn node_that_fails_later_does_not_end_the_wait_of_the_others() {
+    let mut cluster = Cluster::with_slow_starts(replicated(5));
+    (1..4).for_each(|node| cluster.lose(node));
+    cluster.wait(10_000);
+    cluster.lose(4);
+    cluster.settle_for_now();
+    assert_eq!(cluster.hosts(1), "h0 h0 h1 h2 h3 h4");
+}
+
+#[test]
+fn node_that_keeps_reconnecting_does_not_prolong_the_wait() {
+    let mut cluster = Cluster::with_slow_starts(constrained(replicated(4), "node.role == worker"));
+    (1..NODES).for_each(|node| cluster.lose(node));
+    cluster.connect(1);
+    for _ in 0..2 {
+        cluster.wait(14_000);
+        cluster.miss(1);
+        cluster.connect(1);
+    }
+    cluster.wait(3_000);
+    assert_eq!(cluster.live(1).len(), 7);
+}
+
+#[test]
+fn failure_during_the_absence_does_not_finish_the_slot() {
+    let mut cluster = Cluster::with_slow_starts(replicated(1));
+    let (node, old, new) = cluster.lose_only_task();
+    cluster.connect(node);
+    cluster.report(old, TaskState::Failed);
+    cluster.settle();
+    assert_eq!(cluster.live_ids(), [new]);
+    assert!(finished_slots(&cluster.state, &cluster.service(1), SlotResult::GaveUp).is_empty());
+}
+
+#[test]
+fn replacement_is_not_given_up_for_the_record_of_a_restarted_engine() {
+    let mut cluster = Cluster::with_slow_starts(replicated(1));
+    let node = cluster.node_of(1);
+    cluster.lose_engine(node);
+    cluster.settle();
+    cluster.connect(node);
+    cluster.wait(3_000);
+    assert_eq!(cluster.live(1).len(), 2);
+}
+
+#[test]
+fn outdated_task_that_serves_is_not_given_up_for_a_returning_one() {
+    let update = UpdateRules { order: UpdateOrder::StartFirst, ..UpdateRules::default() };
+    let mut cluster = Cluster::with_slow_starts(StoredSpec { update, ..replicated(1) });
+    let (node, _, new) = cluster.lose_only_task();
+    cluster.update(1, |spec| spec.template = "new".into());
+    cluster.settle_for_now();
+    cluster.report(new, TaskState::Running);
+    cluster.connect(node);
+    cluster.wait(3_000);
+    assert!(cluster.live_ids().contains(&new));
+}
+
+#[test]
+fn update_skips_a_slot_that_waits_for_its_node() {
+    let mut cluster = Cluster::with_slow_starts(replicated(3));
+    cluster.leaves_starts_to_test = false;
+    cluster.reschedule_after(3_600_000);
+    cluster.lose(cluster.node_of(1));
+    cluster.update(1, |spec| spec.template = "new".into());
+    (0..10).for_each(|_| cluster.wait(5_000));
+    assert_eq!(cluster.service(1).update.unwrap().phase, UpdatePhase::Completed);
+}
+
+#[test]
+fn lost_task_does_not_count_as_running_in_a_release() {
+    let mut cluster = Cluster::with_slow_starts(replicated(1));
+    let is_up = |cluster: &Cluster| {
+        crate::release::service_facts(&cluster.state, &cluster.service(1), cluster.now_ms).is_up()
+    };
+    assert!(is_up(&cluster));
+    cluster.lose_only_task();
+    assert!(!is_up(&cluster));
+}
+
+#[test]
+fn lost_task_gives_up_a_port_that_its_service_has_dropped() {
+    let mut cluster = Cluster::with_slow_starts(super::cut_off::published(replicated(1)));
+    let (_, old, _) = cluster.lose_only_task();
+    cluster.update(1, |spec| spec.ports.clear());
+    cluster.settle_for_now();
+    assert!(!cluster.live_ids().contains(&old));
 }

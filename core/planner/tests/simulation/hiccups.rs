@@ -52,8 +52,9 @@ impl World {
             if is_lost && new.status.since_ms > new.created_ms + 5_000 {
                 self.seen.insert("lost task outlived the start of its replacement".into());
             }
-            if state.node(&new.node).is_some_and(|node| node.last_down_ms > new.created_ms)
-                && new.created_ms < old.created_ms
+            if state.node(&new.node).is_some_and(|node| {
+                node.last_absence.is_some_and(|absence| absence.began_ms > new.created_ms)
+            }) && new.created_ms < old.created_ms
             {
                 self.seen.insert("lost task kept its slot".into());
             }

@@ -8,8 +8,8 @@ use crate::{AdmitNode, NoteEngine, NoteIncarnation, Refusal, RegisterNode, Reply
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use swarm_model::{
-    ManagerInfo, Node, NodeId, NodeState, NodeStatus, RESCHEDULE_LEVEL, Role, SERVICES_LEVEL, SessionId,
-    check_label_limits,
+    Absence, ManagerInfo, Node, NodeId, NodeState, NodeStatus, RESCHEDULE_LEVEL, Role, SERVICES_LEVEL,
+    SessionId, check_label_limits,
 };
 
 pub fn check_admission(step: &Step<'_>, admit: &AdmitNode) -> Result<(), Refusal> {
@@ -76,7 +76,7 @@ pub fn insert(step: &mut Step<'_>, admit: &AdmitNode, manager: Option<ManagerInf
         is_cut_off: false,
         tunnel: None,
         announced_stop: false,
-        last_down_ms: 0,
+        last_absence: None,
     };
     put(step, node)
 }
@@ -116,6 +116,7 @@ pub fn register(step: &mut Step<'_>, register: &RegisterNode) -> Result<Reply, R
     }
     node.announced_stop = false;
     set_state(&mut node, NodeState::Ready, "", step.wall_ms);
+    note_absence(step, &mut node);
     let session = Session { id: register.session, manager: register.manager };
     step.state.tables.sessions.insert(node.id, session);
     let reply = put(step, node);
@@ -151,6 +152,7 @@ pub fn note_engine(step: &mut Step<'_>, note: &NoteEngine) -> Result<Reply, Refu
     }
     if node.engine != note.engine {
         node.engine.clone_from(&note.engine);
+        note_absence(step, &mut node);
         put(step, node);
     }
     Ok(Reply::Done)
@@ -196,11 +198,24 @@ pub fn set_status(
         return Ok(Reply::Done);
     }
     set_state(&mut node, to, message, step.wall_ms);
-    if to == NodeState::Down && step.state.feature_level() >= RESCHEDULE_LEVEL {
-        node.last_down_ms = node.status.since_ms;
-    }
+    note_absence(step, &mut node);
     put(step, node);
     Ok(Reply::Done)
+}
+
+/// Call this before the changed record is stored.
+fn note_absence(step: &Step<'_>, node: &mut Node) {
+    let is_away = |node: &Node| {
+        node.status.state == NodeState::Down || node.engine.as_ref().is_none_or(|engine| engine.is_away)
+    };
+    let was_away = step.state.node(&node.id).is_none_or(is_away);
+    if step.state.feature_level() < RESCHEDULE_LEVEL || was_away == is_away(node) {
+        return;
+    }
+    node.last_absence = match was_away {
+        true => node.last_absence.map(|absence| Absence { ended_ms: Some(step.wall_ms), ..absence }),
+        false => Some(Absence { began_ms: step.wall_ms, ended_ms: None }),
+    };
 }
 
 /// Pending → Ready ⇄ Unknown → Down → Ready. Pending and Ready nodes can also become Down directly. A node only becomes

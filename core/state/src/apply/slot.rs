@@ -76,6 +76,8 @@ pub fn follow_tasks(step: &mut Step<'_>, service: ServiceId, id: SlotId) {
 /// Call this after the reported task has been stored.
 pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
     backups::migrations::end_wait(step, task);
+    // Its failures may be due to the absence, and must not end the slot or the rollout while its replacement starts.
+    let task = &Task { wanted: task.wanted && !is_being_replaced(step, task), ..task.clone() };
     let slot = step.state.slot(task.service, task.slot_id());
     let (Some(mut slot), Some(service)) = (slot.cloned(), step.state.service(&task.service)) else { return };
     let has_successor = !task.wanted
@@ -100,6 +102,16 @@ pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
     }
     step.state.put_slot(slot);
     follow_tasks(step, task.service, task.slot_id());
+}
+
+/// True if the task's slot has got another live task during the last absence of its node.
+fn is_being_replaced(step: &Step<'_>, task: &Task) -> bool {
+    let Some(absence) = step.state.node(&task.node).and_then(|node| node.last_absence) else { return false };
+    let absent_ms = absence.began_ms..=absence.ended_ms.unwrap_or(u64::MAX);
+    let is_replacement =
+        |other: &Task| other.is_live() && other.node != task.node && absent_ms.contains(&other.created_ms);
+    task.created_ms < absence.began_ms
+        && step.state.tasks_in(&task.service, task.slot_id()).any(is_replacement)
 }
 
 fn runs_after(mut runs: SlotRuns, before: &Task, task: &Task, has_successor: bool) -> SlotRuns {

@@ -8,8 +8,8 @@ use crate::{Refusal, Reply, ReportTasks, State};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use swarm_model::{
-    ANONYMOUS_VOLUMES_LEVEL, FailedAttempt, NodeId, NodeState, SAFE_DEFAULTS_LEVEL, ServiceId, SessionId,
-    SlotId, Task, TaskId, TaskState, TaskStatus,
+    ANONYMOUS_VOLUMES_LEVEL, FailedAttempt, NodeId, SAFE_DEFAULTS_LEVEL, ServiceId, SessionId, SlotId, Task,
+    TaskId, TaskState, TaskStatus,
 };
 
 pub fn report(step: &mut Step<'_>, report: &ReportTasks) -> Result<Reply, Refusal> {
@@ -103,15 +103,14 @@ fn record_status(step: &mut Step<'_>, id: TaskId, status: &TaskStatus) {
     }
 }
 
-/// How long the task has been in its state. The time in which its node was Down does not count, because the report may be that late.
+/// How long the task has been in its state. An absence of its node does not count, because the report may be that late.
 fn attended_ms(step: &Step<'_>, task: &Task) -> u64 {
     let since_ms = task.status.since_ms;
-    let node = step
-        .state
-        .node(&task.node)
-        .filter(|node| node.last_down_ms > since_ms && node.status.state == NodeState::Ready);
-    let down_ms = node.map_or(0, |node| node.status.since_ms.saturating_sub(node.last_down_ms));
-    step.wall_ms.saturating_sub(since_ms).saturating_sub(down_ms)
+    let absence = step.state.node(&task.node).and_then(|node| node.last_absence);
+    let absent_ms = absence.map_or(0, |absence| {
+        absence.ended_ms.unwrap_or(step.wall_ms).saturating_sub(absence.began_ms.max(since_ms))
+    });
+    step.wall_ms.saturating_sub(since_ms).saturating_sub(absent_ms)
 }
 
 fn keep_failed_attempt(step: &Step<'_>, task: &mut Task) {

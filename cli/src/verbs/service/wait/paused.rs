@@ -29,9 +29,10 @@ impl PausedSlots {
         let (wanted, stopping): (Vec<_>, Vec<_>) = facts.tasks.into_iter().partition(|task| task.wanted);
         let mut by_slot: BTreeMap<u32, TaskFacts> = BTreeMap::new();
         for task in wanted {
-            let has_running_task =
-                by_slot.get(&task.slot).is_some_and(|known| known.status.state == TaskState::Running);
-            if !has_running_task {
+            let is_running = |known: &TaskFacts| known.status.state == TaskState::Running && !known.is_lost;
+            let has_better_task =
+                by_slot.get(&task.slot).is_some_and(|known| task.is_lost || is_running(known));
+            if !has_better_task {
                 by_slot.insert(task.slot, TaskFacts { is_current: true, ..task });
             }
         }
