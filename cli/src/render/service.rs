@@ -185,8 +185,8 @@ impl TaskRow {
         let status = task.status.unwrap_or_default();
         let state = match status.state() {
             TaskState::Pending => "pending",
+            TaskState::Starting | TaskState::Running if !task.wanted => "stopping",
             TaskState::Starting => "starting",
-            TaskState::Running if !task.wanted => "stopping",
             TaskState::Running => "running",
             TaskState::Complete => "complete",
             TaskState::Failed => "failed",
@@ -411,6 +411,13 @@ mod tests {
         let row = TaskRow::new(v1::Task { is_node_down: true, ..killed_before("", 0) }, "h1", 0);
         assert_eq!(row.state, "running");
         assert!(row.cells(false).iter().any(|cell| cell == "running (node down)"));
+    }
+
+    #[test]
+    fn task_that_was_given_up_during_its_start_is_stopping() {
+        let mut task = v1::Task { wanted: false, ..killed_before("", 0) };
+        task.status.as_mut().unwrap().set_state(TaskState::Starting);
+        assert_eq!(TaskRow::new(task, "h1", 0).state, "stopping");
     }
 
     #[test]

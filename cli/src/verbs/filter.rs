@@ -60,8 +60,8 @@ fn task_states(task: &v1::Task) -> (&'static str, &'static str) {
     let desired = if task.wanted { "running" } else { "shutdown" };
     match task.status.as_ref().map(v1::TaskStatus::state).unwrap_or_default() {
         TaskState::Pending => ("pending", desired),
+        TaskState::Starting | TaskState::Running if !task.wanted => ("stopping", desired),
         TaskState::Starting => ("starting", desired),
-        TaskState::Running if !task.wanted => ("stopping", desired),
         TaskState::Running => ("running", desired),
         TaskState::Complete if task.wanted => ("complete", "complete"),
         TaskState::Complete => ("complete", "shutdown"),

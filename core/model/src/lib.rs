@@ -182,7 +182,7 @@ pub use network::{
 };
 pub use network_labels::{
     KEEP_CLIENT_IP_LABEL, NETWORK_LABELS, NETWORK_LABELS_NEED_UPGRADE, NetworkLabels, PREFER_LOCAL_LABEL,
-    misspelled_network_label, needs_policy_level,
+    misspelled_label, needs_policy_level,
 };
 pub use new_name::{ReservedName, check_network_name, check_new_name, is_localhost};
 pub use nft_rule::without_counters;

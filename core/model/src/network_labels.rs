@@ -94,8 +94,8 @@ pub fn needs_policy_level(labels: &Labels) -> bool {
     labels.contains_key(ALLOW_FROM_LABEL) || keeps_client_ip(labels)
 }
 
-/// The network label that this other label probably stands for.
-pub fn misspelled_network_label(key: &str) -> Option<&'static str> {
+/// The one of `known` that this other label probably stands for.
+pub fn misspelled_label(key: &str, known: &[&'static str]) -> Option<&'static str> {
     let letters = |text: &str| text.to_ascii_lowercase().replace(['-', '_', '.'], "");
     let given = letters(key);
     let is_meant = |label: &&str| {
@@ -106,7 +106,7 @@ pub fn misspelled_network_label(key: &str) -> Option<&'static str> {
         // Two adjacent letters may be wrong, and anything may follow the name.
         at_start + 2 >= meant.len() || at_start + at_end + 2 >= meant.len().max(given.len())
     };
-    NETWORK_LABELS.into_iter().rev().find(is_meant).filter(|_| !NETWORK_LABELS.contains(&key))
+    known.iter().copied().rev().find(is_meant).filter(|_| !known.contains(&key))
 }
 
 fn keeps_client_ip(labels: &Labels) -> bool {
@@ -163,7 +163,7 @@ mod tests {
             (POLICY_MODE_LABEL, None),
             ("swarm.cronjob.enable", None),
         ] {
-            assert_eq!(misspelled_network_label(key), meant, "{key}");
+            assert_eq!(misspelled_label(key, &NETWORK_LABELS), meant, "{key}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Finds the nodes on which slots have anonymous volumes. Unlike a named volume, these never make a task wait for its node.
+//! Finds the nodes on which slots have anonymous volumes. Unlike a named volume, these do not tie a task to its node.
 
 use crate::slots::ServiceView;
 use alloc::collections::BTreeMap;

@@ -2,7 +2,7 @@
 
 use crate::gate::is_step_running;
 use crate::obstacle::{Prospect, WaitCause};
-use crate::presence::Presence;
+use crate::presence::{HICCUP_MS, Presence};
 use crate::slots::ServiceView;
 use crate::timers::Timers;
 use crate::waiting::waiting;
@@ -12,9 +12,6 @@ use alloc::string::String;
 use swarm_model::{HookFailure, HookRun, Id, JobRun, RunResult, Service, Task, step_name};
 use swarm_services::{StepPlace, step_job};
 use swarm_state::{AdvanceHook, Command, CreateService, HookChange, ReleasePart};
-
-/// A step survives a restart of its node's daemon, so the hook waits this long for a lost node.
-const LOST_NODE_MS: u64 = 30_000;
 
 #[derive(Default)]
 pub struct HookPlan {
@@ -79,7 +76,7 @@ fn has_lost_node(view: &ServiceView<'_>, hook: &HookRun) -> bool {
 fn step_state(view: &ServiceView<'_>, hook: &HookRun, lost_ms: Option<u64>) -> StepState {
     let job = hook.jobs.last().and_then(|job| view.state.service(job));
     let run = job.and_then(|job| job.runs.recent.last());
-    let is_given_up = lost_ms.is_some_and(|lost_ms| lost_ms >= LOST_NODE_MS);
+    let is_given_up = lost_ms.is_some_and(|lost_ms| lost_ms >= HICCUP_MS);
     let unknown = |why: &str| format!("failed: result unknown, because {why}");
     let node_is_lost = || unknown(&format!("node {} was lost", view.state.hostname(hook.node)));
     let outcome = match (job, run.and_then(|run| run.end).map(|end| end.result)) {
@@ -91,7 +88,7 @@ fn step_state(view: &ServiceView<'_>, hook: &HookRun, lost_ms: Option<u64>) -> S
         (_, None) if is_given_up => node_is_lost(),
         (Some(job), None) => match obstacle(view, job).filter(|_| lost_ms.is_none()) {
             Some(reason) => format!("cannot start: {reason}"),
-            None => return StepState::Open(lost_ms.map(|lost_ms| LOST_NODE_MS - lost_ms)),
+            None => return StepState::Open(lost_ms.map(|lost_ms| HICCUP_MS - lost_ms)),
         },
     };
     let details = run.and_then(|run| run.failure.as_ref()).map(|failure| failure.details.clone());

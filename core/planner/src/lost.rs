@@ -5,7 +5,7 @@
 
 use crate::obstacle::{Blocked, Prospect, WaitCause};
 use crate::outage::Outages;
-use crate::presence::{Presence, RECOVERY_MS};
+use crate::presence::{HICCUP_MS, Presence, RECOVERY_MS};
 use crate::slots::{ServiceView, SlotView};
 use crate::{anonymous, volumes};
 use alloc::format;
@@ -27,23 +27,29 @@ impl Patience {
             return None;
         }
         let host = &node.hostname;
-        let after_ms = reschedule_after_ms(view);
+        let after_ms = reschedule_after_ms(view, task);
         // The leader's clock may be behind that of its predecessor.
         let (reason, left_ms) = match after_ms.saturating_sub(view.now_ms.abs_diff(node.status.since_ms)) {
             0 => (
                 format!("waiting for {host} to return, because many nodes have vanished at once"),
                 self.outages.left_ms(view, node)?,
             ),
-            left_ms => (format!("waiting up to {} for {host} to return", exact_ms(after_ms)), left_ms),
+            left_ms => {
+                (format!("waiting up to {} for {host} to return or be drained", exact_ms(after_ms)), left_ms)
+            }
         };
         Some((Blocked::new(WaitCause::DownNode, Prospect::NodeUnavailable, reason), left_ms))
     }
 }
 
-fn reschedule_after_ms(view: &ServiceView<'_>) -> u64 {
-    let own =
-        view.service.spec.labels.get(RESCHEDULE_AFTER_LABEL).and_then(|text| parse_reschedule_after(text));
-    own.or_else(|| Some(view.state.cluster()?.settings.reschedule_after_ms)).unwrap_or(0)
+/// A replacement would start without the data in a bind mount or an anonymous volume, and a hiccup is not worth that.
+fn reschedule_after_ms(view: &ServiceView<'_>, task: &Task) -> u64 {
+    let label = view.service.spec.labels.get(RESCHEDULE_AFTER_LABEL);
+    if let Some(own_ms) = label.and_then(|text| parse_reschedule_after(text)) {
+        return own_ms;
+    }
+    let least_ms = if data_left_behind(view.service, task).is_empty() { 0 } else { HICCUP_MS };
+    view.state.cluster().map_or(0, |cluster| cluster.settings.reschedule_after_ms).max(least_ms)
 }
 
 /// True if the lost task stays wanted beside its replacement.

@@ -1,15 +1,13 @@
 //! Recognizes that many nodes have vanished at once. The leader's own network is then the likelier fault, and their tasks probably still
 //! serve. Replacing them at once would put all of them on the few nodes that are left, or on the first one that returns.
 
-use crate::presence::Presence;
+use crate::presence::{HICCUP_MS, Presence};
 use crate::slots::ServiceView;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 use swarm_model::{Node, NodeState};
 
-/// Their tasks wait for this long after one of the nodes has vanished or returned.
-const PATIENCE_MS: u64 = 30_000;
 /// Nodes that are cut off together become Down within this many heartbeats of each other.
 const HEARTBEATS_APART: u64 = 5;
 
@@ -39,7 +37,7 @@ fn left_ms(view: &ServiceView<'_>, began_ms: u64) -> Option<u64> {
     let changes_ms: Vec<u64> =
         nodes.iter().filter_map(|node| last_change_ms(view, node, began_ms, &together_ms)).collect();
     let is_many = changes_ms.len() >= 2 && changes_ms.len() * 2 >= nodes.len();
-    let left_ms = PATIENCE_MS.saturating_sub(view.now_ms.abs_diff(*changes_ms.iter().max()?));
+    let left_ms = HICCUP_MS.saturating_sub(view.now_ms.abs_diff(*changes_ms.iter().max()?));
     (is_many && left_ms > 0).then_some(left_ms)
 }
 

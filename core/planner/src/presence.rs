@@ -8,6 +8,8 @@ use swarm_state::State;
 pub const GRACE_MS: u64 = 2 * 60_000;
 /// A node that loses its session again within this time has not recovered.
 pub const RECOVERY_MS: u64 = 10_000;
+/// How long a lost node is awaited if giving up on it has a price: data, a hook's result, a rollout, or the load on the other nodes.
+pub const HICCUP_MS: u64 = 30_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Presence {

@@ -153,7 +153,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
             && target.old_if(Replacement::Outdated).is_some_and(Task::is_running)
     }
 
-    /// True if the old tasks are kept until the slot's new one is stable. The tasks that a rollback replaces are no fallback.
+    /// True if the old tasks are kept until the slot's new one is stable. A rollback does not keep them.
     fn is_on_trial(&self, target: &Target<'v, 'a>) -> bool {
         let service = self.view.service;
         self.pace.is_side_by_side
@@ -226,6 +226,10 @@ impl<'v, 'a> Replacer<'v, 'a> {
 
     /// Call this after all slots have been visited. It also ends the fallbacks of a rollout that has failed.
     pub fn finish_side_by_side(&mut self, kept: &[&'a Task]) {
+        let is_rollback = self.view.service.update.as_ref().is_some_and(|update| update.phase.is_rollback());
+        if self.pace.is_side_by_side && is_rollback {
+            self.side_by_side.note_rollback(self.view);
+        }
         let changes =
             core::mem::take(&mut self.side_by_side).finish(self.view, kept, self.sites.is_withdrawn);
         self.steps.changes.extend(changes);

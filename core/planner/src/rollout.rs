@@ -4,7 +4,7 @@ use crate::counts::finished_slots;
 use crate::gate::is_step_running;
 use crate::obstacle::{Blocked, Prospect, WaitCause};
 use crate::revival::revival;
-use crate::side_by_side::has_lost_last_task;
+use crate::side_by_side::trial_left_ms;
 use crate::slots::{ServiceView, SlotView};
 use crate::status::SlotStatus;
 use crate::steps::Steps;
@@ -88,13 +88,25 @@ pub fn judge(view: &ServiceView<'_>, steps: &Steps<'_>, timers: &mut Timers) -> 
     if let Some(reason) = &timers.site_findings().failure {
         return fail(view, RolloutCause::TaskFailed, reason.clone());
     }
-    if has_lost_last_task(view) && rolls_back(view) && Strategy::of(view.state, service).is_side_by_side {
+    let is_on_trial = || rolls_back(view) && Strategy::of(view.state, service).is_side_by_side;
+    let trial_left_ms = trial_left_ms(view).filter(|_| is_on_trial());
+    if trial_left_ms == Some(0) {
         let reason = "the loss of the last running task's node before a new task was ready";
         return fail(view, RolloutCause::NoProgress, reason.into());
     }
-    if service.is_gated() {
-        return judge_at_gate(view, steps, &tally, timers);
-    }
+    let judgment = match service.is_gated() {
+        true => judge_at_gate(view, steps, &tally, timers),
+        false => judge_all_slots(view, steps, &tally, timers),
+    };
+    Judgment { due_in_ms: judgment.due_in_ms.into_iter().chain(trial_left_ms).min(), ..judgment }
+}
+
+fn judge_all_slots(
+    view: &ServiceView<'_>,
+    steps: &Steps<'_>,
+    tally: &Tally<'_>,
+    timers: &mut Timers,
+) -> Judgment {
     match tally {
         Tally { open: 0, .. } if timers.site_findings().awaits_exits => Judgment::default(),
         Tally { open: 0, stable: 1.., failed: 0, .. } => Verdict::Good.into(),
@@ -103,7 +115,7 @@ pub fn judge(view: &ServiceView<'_>, steps: &Steps<'_>, timers: &mut Timers) -> 
         // The service has no slot in which the version could run. Managers below `SLOTS_LEVEL` do not know `Untested`.
         Tally { open: 0, skipped: None, .. } if view.state.has_slots() => Verdict::Untested.into(),
         Tally { open: 0, skipped: None, .. } => Verdict::Accepted.into(),
-        _ => judge_progress(view, steps, &tally, timers),
+        _ => judge_progress(view, steps, tally, timers),
     }
 }
 

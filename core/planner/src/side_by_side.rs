@@ -3,6 +3,7 @@
 //! place, held → its node has the image and the memory → release → all run, and the old tasks are the fallback → all are stable → stop the
 //! old tasks. So a failure at any point before the last leaves the old version running.
 
+use crate::presence::HICCUP_MS;
 use crate::slots::{ServiceView, SlotView};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -47,6 +48,11 @@ impl<'a> SideBySide<'a> {
     pub fn note_ready(&mut self, old: Option<&'a Task>, is_stable: bool) {
         self.is_any_watched |= !is_stable;
         self.relieved.extend(old.map(|old| old.id));
+    }
+
+    /// Call this in a rollback. The version that it replaces then gets connections only while the stable one cannot take them.
+    pub fn note_rollback(&mut self, view: &ServiceView<'a>) {
+        self.relieved.extend(rejected_tasks(view).map(|task| task.id));
     }
 
     pub fn stop_with_the_others(&mut self, old: &'a Task) {
@@ -95,25 +101,38 @@ pub fn is_any_on_trial(view: &ServiceView<'_>) -> bool {
     })
 }
 
-/// True if the last task that served has just been lost with its node, while its successor was starting. The stable version is then the
-/// surer way back to a working site, unless the update has changed where it may run.
-pub fn has_lost_last_task(view: &ServiceView<'_>) -> bool {
+/// `Some` if the last task that served was lost with its node during the update: the time that is left for the node to return, or for a
+/// new task to become ready. After that, the stable version is the surer way back to a working site, unless the update has changed
+/// where it may run.
+pub fn trial_left_ms(view: &ServiceView<'_>) -> Option<u64> {
     let service = view.service;
     let is_new = |task: &Task| task.version == service.version;
-    let was_interrupted = |old: &Task, new: &Task| {
-        let absence = view.state.node(&old.node).and_then(|node| node.last_absence);
-        view.is_lost(old)
-            && absence.is_some_and(|absence| new.reported_ms <= absence.began_ms)
-            && new.status.has_had_container()
-    };
-    let was_on_trial = |slot: &SlotView<'_>| {
-        let mut old = slot.live().filter(|task| !is_new(task) && task.is_running());
-        old.any(|old| slot.live().any(|new| is_new(new) && was_interrupted(old, new)))
-    };
     let mut live = view.wanted.iter().chain(&view.surplus).flat_map(SlotView::live);
-    view.wanted.iter().any(was_on_trial)
-        && !live.any(|task| task.is_running() && (is_new(task) || !view.is_lost(task)))
-        && service.previous.as_ref().is_some_and(|stable| stable.spec.placement == service.spec.placement)
+    if live.any(|task| task.is_running() && (is_new(task) || !view.is_lost(task)))
+        || service.previous.as_ref()?.spec.placement != service.spec.placement
+    {
+        return None;
+    }
+    let since_ms = view.wanted.iter().filter_map(|slot| unproven_since_ms(view, slot)).min()?;
+    Some(HICCUP_MS.saturating_sub(view.now_ms.abs_diff(since_ms)))
+}
+
+/// Since when the slot has had a new container, and an old task that was lost during the update.
+fn unproven_since_ms(view: &ServiceView<'_>, slot: &SlotView<'_>) -> Option<u64> {
+    let (new, old): (Vec<&Task>, _) = slot.live().partition(|task| task.version == view.service.version);
+    let started = new.iter().filter(|task| task.status.has_had_container());
+    let started_ms = started.map(|task| task.status.since_ms).min()?;
+    let old = old.iter().filter(|task| task.is_running());
+    let lost_ms = old.filter_map(|task| Some(view.state.node(&task.node)?.last_absence?.began_ms)).max()?;
+    (lost_ms >= view.service.update.as_ref()?.started_ms).then_some(lost_ms.max(started_ms))
+}
+
+/// The tasks that a rollback replaces, in the slots whose stable task serves.
+fn rejected_tasks<'a>(view: &ServiceView<'a>) -> impl Iterator<Item = &'a Task> {
+    let is_stable = |task: &Task| task.version == view.service.version;
+    let serves = move |task: &Task| is_stable(task) && task.is_running() && !view.is_lost(task);
+    let slots = view.wanted.iter().filter(move |slot| slot.live().any(serves));
+    slots.flat_map(SlotView::live).filter(move |task| !is_stable(task))
 }
 
 /// True if the site is down once this task stops.

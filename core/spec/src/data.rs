@@ -126,7 +126,7 @@ impl TaskTemplate {
         self.container.mounts.iter().any(|mount| !mount.read_only && mount.data_kind().is_some())
     }
 
-    /// The data that a task on another node may not find, and for which the scheduler does not wait.
+    /// The data that a task on another node may not find, and which does not tie the task to its node.
     pub fn data_left_behind(&self, reported: &[AnonymousVolume]) -> Vec<DataMount> {
         self.data(reported).into_iter().filter(|data| data.kind.may_stay_behind()).collect()
     }

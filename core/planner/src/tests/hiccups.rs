@@ -189,7 +189,7 @@ fn drain_ends_the_wait_for_a_down_node() {
     cluster.reschedule_after(60_000);
     let node = cluster.node_of(1);
     cluster.lose(node);
-    assert_eq!(cluster.reasons(1), [format!("waiting up to 1m for h{node} to return")]);
+    assert_eq!(cluster.reasons(1), [format!("waiting up to 1m for h{node} to return or be drained")]);
     cluster.set_availability(node, Availability::Drain);
     assert!(cluster.lead());
     assert_eq!(cluster.live(1).len(), 2);
@@ -297,4 +297,16 @@ fn lost_task_gives_up_a_port_that_its_service_has_dropped() {
     cluster.update(1, |spec| spec.ports.clear());
     cluster.settle_for_now();
     assert!(!cluster.live_ids().contains(&old));
+}
+
+#[test]
+fn task_that_would_leave_data_behind_waits_thirty_seconds() {
+    let changes = [("/Mode/Replicated/Replicas", serde_json::json!(1)), side_by_side::bind_mount()];
+    let mut cluster = Cluster::with_slow_starts(side_by_side::site("v1", &changes));
+    let before = cluster.live_ids();
+    cluster.lose(cluster.node_of(1));
+    cluster.wait(29_000);
+    assert_eq!(cluster.live_ids(), before);
+    cluster.wait(1_000);
+    assert_ne!(cluster.live_ids(), before);
 }

@@ -121,17 +121,52 @@ fn one_slow_task_keeps_all_old_ones() {
     assert_eq!((cluster.ids_with("v1").len(), cluster.fallbacks()), (3, 0));
 }
 
-#[test]
-fn loss_of_the_last_working_task_ends_the_trial() {
+/// A site whose only old task has just been lost, while the new one is starting. Returns the lost node and the new task too.
+fn trial_without_old_task() -> (Cluster, u64, TaskId) {
     let one = [("/Mode/Replicated/Replicas", json!(1))];
     let mut cluster = Cluster::serving(site("v1", &one));
     cluster.update_with_memory(&one, 9);
     cluster.lead();
     let new = cluster.live(1).into_iter().find(|task| !task.is_running()).unwrap();
     cluster.report_status(new.id, |status| TaskStatus { container: "hangs".into(), ..status });
-    cluster.lose(cluster.node_number(&cluster.tasks_with("v1")[0]));
+    let node = cluster.node_number(&cluster.tasks_with("v1")[0]);
+    cluster.leaves_starts_to_test = true;
+    cluster.lose(node);
+    (cluster, node, new.id)
+}
+
+#[test]
+fn loss_of_the_last_working_task_ends_the_trial() {
+    let (mut cluster, ..) = trial_without_old_task();
+    cluster.run_for(31_000);
+    assert_eq!(cluster.phase(), Some(UpdatePhase::RollingBack));
+    let stable = cluster.live(1).into_iter().max_by_key(|task| task.created_ms).unwrap();
+    cluster.report(stable.id, TaskState::Running);
     cluster.run_for(MINUTE_MS);
     assert_eq!((cluster.images().as_str(), cluster.phase().unwrap()), ("v1", UpdatePhase::RolledBack));
+}
+
+#[test]
+fn hiccup_of_the_last_working_task_does_not_end_the_trial() {
+    let (mut cluster, node, new) = trial_without_old_task();
+    cluster.run_for(20_000);
+    cluster.connect(node);
+    cluster.run_for(MINUTE_MS);
+    cluster.report(new, TaskState::Running);
+    cluster.run_for(MINUTE_MS);
+    assert_eq!((cluster.images().as_str(), cluster.phase().unwrap()), ("v2", UpdatePhase::Completed));
+}
+
+#[test]
+fn rejected_task_is_only_the_fallback_of_a_stable_one_that_returns() {
+    let (mut cluster, node, new) = trial_without_old_task();
+    cluster.run_for(MINUTE_MS);
+    cluster.report(new, TaskState::Running);
+    cluster.lead();
+    assert_eq!(cluster.fallbacks(), 0);
+    cluster.connect(node);
+    cluster.lead();
+    assert!(cluster.state.task(&new).unwrap().is_fallback);
 }
 
 #[test]

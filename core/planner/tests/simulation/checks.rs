@@ -26,6 +26,8 @@ pub struct Ledger {
     /// The revision at which each open rollout began, and at which each task was placed.
     rollouts: BTreeMap<ServiceId, Revision>,
     placed: BTreeMap<TaskId, Revision>,
+    /// The task that was placed for each lost one.
+    replacements: BTreeMap<TaskId, TaskId>,
 }
 
 impl Ledger {
@@ -113,6 +115,10 @@ impl World {
         ));
         let (Some(before), Some(service)) = (before, state.service(&task.service)) else {
             self.ledger.placed.entry(task.id).or_insert(state.revision());
+            let lost = state
+                .tasks_in(&task.service, task.slot_id())
+                .filter(|old| swarm_planner::is_task_lost(state, old, 0));
+            self.ledger.replacements.extend(lost.map(|old| (old.id, task.id)));
             return Ok(());
         };
         if status.state == TaskState::Shutdown && !status.container.is_empty() {
@@ -134,8 +140,10 @@ impl World {
         }
         let is_new =
             self.ledger.rollouts.get(&service.id).is_some_and(|began| self.ledger.placed[&task.id] > *began);
+        let replacement = self.ledger.replacements.get(&task.id).and_then(|id| state.task(id));
         if is_new
             && task.wanted
+            && !replacement.is_some_and(|replacement| replacement.is_live())
             && task.version == service.version
             && status.failures > before.status.failures
         {

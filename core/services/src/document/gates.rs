@@ -97,6 +97,12 @@ mod tests {
     }
 
     #[test]
+    fn misspelled_label_gets_a_warning() {
+        let accepted = accept(&labeled("swarm.reschedule_after", "10s"), None).unwrap();
+        assert!(accepted.warnings[0].contains("swarm.reschedule-after?"), "{:?}", accepted.warnings);
+    }
+
+    #[test]
     fn invalid_label_from_an_older_release_gets_a_warning() {
         let mut older = read(&labeled("tier", "1")).unwrap();
         older.labels = swarm_model::Labels::from([(CANARY_LABEL.into(), "yes".into())]).into();

@@ -15,7 +15,7 @@ use swarm_model::typed::yes_or_no;
 use swarm_model::{
     CANARY_LABEL, FailureAction, NETWORK_LABELS, NetworkLabels, NodeProperty, PRE_START_LABEL,
     REGRESSION_CHECK_LABEL, RESCHEDULE_AFTER_LABEL, ROUTE_LABEL_PREFIX, SOCKET_LABEL, has_read_socket,
-    misspelled_network_label, parse_reschedule_after,
+    misspelled_label, parse_reschedule_after,
 };
 use swarm_spec::{
     ContainerSpec, CredentialSpec, Field, INTERFACE_SYSCTLS, Isolation, Mount, MountType, Resources,
@@ -141,10 +141,19 @@ impl Findings {
                 "expected a duration from 0s to 24h, such as 30s",
             );
         }
+        self.check_spelling(spec, &[REGRESSION_CHECK_LABEL, RESCHEDULE_AFTER_LABEL]);
         let labels = [PRE_START_LABEL, CANARY_LABEL, REGRESSION_CHECK_LABEL, RESCHEDULE_AFTER_LABEL];
         for key in labels.into_iter().filter(|key| !spec.labels.contains_key(*key)) {
             if let Some(value) = spec.task.container.labels.get(key) {
                 self.reject(&format!("container label {key:?}"), value, NOT_A_CONTAINER_LABEL);
+            }
+        }
+    }
+
+    fn check_spelling(&mut self, spec: &ServiceSpec, known: &[&'static str]) {
+        for key in spec.labels.keys().chain(spec.task.container.labels.keys()) {
+            if let Some(meant) = misspelled_label(key, known) {
+                self.warn(&format!("label {key}"), &format!("did you mean {meant}?"));
             }
         }
     }
@@ -155,11 +164,7 @@ impl Findings {
         {
             self.reject(&format!("label \"{}\"", error.label), value, &error.reason);
         }
-        for key in spec.labels.keys().chain(spec.task.container.labels.keys()) {
-            if let Some(meant) = misspelled_network_label(key) {
-                self.warn(&format!("label {key}"), &format!("did you mean {meant}?"));
-            }
-        }
+        self.check_spelling(spec, &NETWORK_LABELS);
         for label in NETWORK_LABELS.into_iter().filter(|label| !spec.labels.contains_key(*label)) {
             if let Some(value) = spec.task.container.labels.get(label) {
                 self.reject(&format!("container label \"{label}\""), value, NOT_A_CONTAINER_LABEL);
