@@ -29,7 +29,7 @@ use world::{Checked, World};
 const STEPS: usize = 400;
 
 /// These events must occur in a run of many seeds. Without them, the checks would prove nothing.
-const EXPECTED: [&str; 32] = [
+const EXPECTED: [&str; 31] = [
     "lost task kept its slot",
     "lost task outlived the start of its replacement",
     "site replaced side by side",
@@ -45,7 +45,6 @@ const EXPECTED: [&str; 32] = [
     "job completed",
     "late promotion rejected",
     "level raised",
-    "restart limit reached",
     "rollout Completed",
     "rollout Paused",
     "rollout RolledBack",
@@ -63,6 +62,8 @@ const EXPECTED: [&str; 32] = [
     "volume reused",
     "working task given up",
 ];
+/// Only about one seed in 200 gets this far.
+const RARE: [&str; 1] = ["restart limit reached"];
 
 fn number(variable: &str) -> Option<u64> {
     std::env::var(variable)
@@ -91,7 +92,8 @@ fn run(seed: u64, scenario: fn(&mut World) -> Checked) -> Result<Vec<String>, (u
 
 #[test]
 fn every_seed_keeps_the_invariants() {
-    run_seeds(change_services, 150, &EXPECTED);
+    let rare: &[_] = if number("SIM_SEEDS") >= Some(1_000) { &RARE } else { &[] };
+    run_seeds(change_services, 150, &[&EXPECTED, rare].concat());
 }
 
 #[test]
