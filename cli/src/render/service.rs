@@ -127,6 +127,19 @@ impl Row for ServiceRow {
     }
 }
 
+/// The last reported state, as lists show it and filters match it.
+pub fn task_state(task: &v1::Task) -> &'static str {
+    match task.status.as_ref().map(v1::TaskStatus::state).unwrap_or_default() {
+        TaskState::Pending => "pending",
+        TaskState::Starting | TaskState::Running if !task.wanted => "stopping",
+        TaskState::Starting => "starting",
+        TaskState::Running => "running",
+        TaskState::Complete => "complete",
+        TaskState::Failed => "failed",
+        TaskState::Shutdown => "shutdown",
+    }
+}
+
 pub fn task_name(task: &v1::Task, hostname: &str) -> String {
     slot_name(&task.service_name, task.slot, hostname)
 }
@@ -182,16 +195,8 @@ impl TaskRow {
     pub fn new(task: v1::Task, hostname: &str, now_ms: u64) -> Self {
         let name = task_name(&task, hostname);
         let last_failure = last_failure(&task).to_owned();
+        let state = task_state(&task);
         let status = task.status.unwrap_or_default();
-        let state = match status.state() {
-            TaskState::Pending => "pending",
-            TaskState::Starting | TaskState::Running if !task.wanted => "stopping",
-            TaskState::Starting => "starting",
-            TaskState::Running => "running",
-            TaskState::Complete => "complete",
-            TaskState::Failed => "failed",
-            TaskState::Shutdown => "shutdown",
-        };
         Self {
             id: task.id,
             name,

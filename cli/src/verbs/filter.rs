@@ -9,7 +9,7 @@ use crate::render::node::{EndpointRow, NodeRow};
 use crate::render::release::ReleaseRow;
 use crate::render::route::{CertificateRow, RouteRow};
 use crate::render::sandbox::SandboxRow;
-use crate::render::service::{labels, slot_name, task_name};
+use crate::render::service::{labels, slot_name, task_name, task_state};
 use crate::render::{volume, words};
 use std::collections::BTreeMap;
 use swarm_model::{ImageRef, is_same_text, stack_name};
@@ -44,29 +44,21 @@ pub fn service(service: &v1::Service, filters: &Filters) -> bool {
 
 /// The values of the filter `node` must be node IDs.
 pub fn task(task: &v1::Task, hostname: &str, filters: &Filters) -> bool {
-    let (state, desired_state) = task_states(task);
     all_keys(filters, |key, value| match key {
         "id" => task.id.starts_with(value),
         "name" => has_prefix(&task_name(task, hostname), value),
         "node" => task.node == value,
-        "state" => state == value,
-        "desired-state" => desired_state == value,
+        "state" => task_state(task) == value,
+        "desired-state" => desired_state(task) == value,
         _ => false,
     })
 }
 
-/// The last reported state, and the desired state.
-fn task_states(task: &v1::Task) -> (&'static str, &'static str) {
-    let desired = if task.wanted { "running" } else { "shutdown" };
+fn desired_state(task: &v1::Task) -> &'static str {
     match task.status.as_ref().map(v1::TaskStatus::state).unwrap_or_default() {
-        TaskState::Pending => ("pending", desired),
-        TaskState::Starting | TaskState::Running if !task.wanted => ("stopping", desired),
-        TaskState::Starting => ("starting", desired),
-        TaskState::Running => ("running", desired),
-        TaskState::Complete if task.wanted => ("complete", "complete"),
-        TaskState::Complete => ("complete", "shutdown"),
-        TaskState::Failed => ("failed", "shutdown"),
-        TaskState::Shutdown => ("shutdown", "shutdown"),
+        TaskState::Pending | TaskState::Starting | TaskState::Running if task.wanted => "running",
+        TaskState::Complete if task.wanted => "complete",
+        _ => "shutdown",
     }
 }
 
