@@ -1,7 +1,6 @@
 //! The facts from which a release is decided. Both the replicated state and the API of every released manager provide them.
 
-use alloc::collections::BTreeMap;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{FailureReason, HookState, ServiceUpdate, TaskState, TaskStatus};
@@ -88,7 +87,7 @@ pub struct TaskFacts {
     pub hostname: String,
     /// False while its node or the node's engine is down.
     pub is_reachable: bool,
-    /// Its status is only the last known one, and it is due for a replacement.
+    /// True if the task has not ended and its node is lost. `status` is then the last one that the node reported.
     pub is_lost: bool,
     /// It has the service's current version.
     pub is_current: bool,

@@ -76,7 +76,7 @@ pub fn follow_tasks(step: &mut Step<'_>, service: ServiceId, id: SlotId) {
 /// Call this after the reported task has been stored.
 pub fn note_report(step: &mut Step<'_>, before: &Task, task: &Task) {
     backups::migrations::end_wait(step, task);
-    // Its failures may be due to the absence, and must not end the slot or the rollout while its replacement starts.
+    // The node's absence may have made the task fail. While a replacement starts, that failure ends neither the slot nor the rollout.
     let task = &Task { wanted: task.wanted && !is_being_replaced(step, task), ..task.clone() };
     let slot = step.state.slot(task.service, task.slot_id());
     let (Some(mut slot), Some(service)) = (slot.cloned(), step.state.service(&task.service)) else { return };
