@@ -18,7 +18,9 @@ pub use help::undo_or_retry;
 use help::{after_failed_hook, for_missing_volume, next_step, promote_or_undo};
 pub use hook::HookOutput;
 pub use paused::has_paused_update;
-use status::{Clock, Status, hide_running_hook, on_down_nodes, status, task_warnings};
+use status::{
+    Clock, Status, hide_running_hook, on_down_nodes, outdated_on_lost_nodes, status, task_warnings,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use swarm_model::{FailureCause, StepFailure};
@@ -255,6 +257,14 @@ impl<'c> Watch<'c> {
 pub fn warn_of_tasks(service: &v1::Service, tasks: &[v1::Task], nodes: &Nodes) {
     print_warnings(&task_warnings(service, tasks));
     warn_unconfirmed(nodes, &on_down_nodes(tasks, nodes));
+    let outdated = outdated_on_lost_nodes(service, tasks);
+    if !outdated.is_empty() {
+        say(&format!(
+            "warning: service \"{}\" still has another version in {}, because the node or its Docker engine is down",
+            service.name,
+            nodes.describe(&outdated)
+        ));
+    }
 }
 
 /// A rollback does not stop a migration, and an operator must not restore the database under it.

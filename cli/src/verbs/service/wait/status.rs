@@ -129,6 +129,11 @@ pub fn on_down_nodes<'t>(tasks: &'t [v1::Task], nodes: &Nodes) -> Vec<&'t v1::Ta
     tasks.iter().filter(|task| !task.wanted && is_active(task) && !nodes.can_report(&task.node)).collect()
 }
 
+/// The tasks that an update has skipped, because their slots wait for a lost node.
+pub fn outdated_on_lost_nodes<'t>(service: &v1::Service, tasks: &'t [v1::Task]) -> Vec<&'t v1::Task> {
+    tasks.iter().filter(|task| task.wanted && task.is_lost && task.version != service.version).collect()
+}
+
 /// The distinct messages of the running tasks. A running task has one only if something is wrong, such as an outdated image.
 pub fn task_warnings(service: &v1::Service, tasks: &[v1::Task]) -> Vec<String> {
     let current = tasks.iter().filter(|task| task.wanted && task.version == service.version);

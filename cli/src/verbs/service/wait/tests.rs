@@ -328,3 +328,16 @@ fn exits_that_can_still_converge_do_not_end_the_wait() {
         assert!(!keeps_exiting(&service, &tasks, STALL_TIMEOUT), "{service:?} {tasks:?}");
     }
 }
+
+#[test]
+fn only_a_wanted_task_of_another_version_on_a_lost_node_was_skipped() {
+    let current = v1::Task { is_lost: true, ..task(TaskState::Running, 0) };
+    let skipped = v1::Task { version: 4, ..current.clone() };
+    let tasks = [
+        current,
+        v1::Task { wanted: false, ..skipped.clone() },
+        v1::Task { is_lost: false, ..skipped.clone() },
+        skipped.clone(),
+    ];
+    assert_eq!(outdated_on_lost_nodes(&service(), &tasks), [&skipped]);
+}
