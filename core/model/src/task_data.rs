@@ -1,7 +1,7 @@
 //! A node reports a task's anonymous volumes and missing data with these types. `swarm_spec::DataMount` defines which mounts hold data.
 
-use crate::ANONYMOUS_VOLUMES_LEVEL;
 use crate::reported_text::one_line;
+use crate::{ANONYMOUS_VOLUMES_LEVEL, RESCHEDULE_LEVEL};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -29,6 +29,9 @@ pub struct DataStatus {
     /// The last container has exited, and nothing was written to `anonymous_volumes`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub has_only_image_files: bool,
+    /// The last container has writable bind mounts, and all are on network file systems. Since `RESCHEDULE_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub has_only_shared_binds: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,6 +142,7 @@ impl DataStatus {
             notices: self.notices.iter().take(limit).map(VolumeNotice::bounded).collect(),
             anonymous_paths: self.anonymous_paths.iter().take(limit).map(|path| one_line(path)).collect(),
             has_only_image_files: self.has_only_image_files && has_handover,
+            has_only_shared_binds: self.has_only_shared_binds && level >= RESCHEDULE_LEVEL,
             missing: self.missing.as_ref().map(|missing| match missing {
                 MissingData::Volume(name) => MissingData::Volume(one_line(name)),
                 MissingData::Path(path) => MissingData::Path(one_line(path)),

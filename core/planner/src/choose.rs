@@ -3,10 +3,10 @@
 //! An impaired node is cut off, or has a full disk. It ranks last, but is not left out, so neither check stops a task or keeps one
 //! from starting.
 
-use crate::anonymous::{self, AnonymousHome};
 use crate::classify::MANY_FAILURES;
 use crate::load::Loads;
-use crate::obstacle::{Blocked, Obstacle, mismatch, unavailability};
+use crate::local_data::{PreferredNode, preferred_node};
+use crate::obstacle::{Blocked, Obstacle, Prospect, mismatch, unavailability};
 use crate::presence::Presence;
 use crate::slots::ServiceView;
 use crate::volumes;
@@ -77,7 +77,6 @@ pub struct Candidates<'v, 'a> {
     leaving: BTreeMap<NodeId, u32>,
     failing: BTreeSet<NodeId>,
     needs_data_path: bool,
-    anonymous_homes: BTreeMap<SlotId, AnonymousHome<'a>>,
     /// Made when a version first needs a node. From then on, only the nodes that this plan changes are examined again.
     rankings: BTreeMap<Revision, Ranking>,
     /// By task template, so that each is parsed once.
@@ -97,7 +96,6 @@ impl<'v, 'a> Candidates<'v, 'a> {
             leaving: BTreeMap::new(),
             failing,
             needs_data_path: view.state.uses_plain_overlay(&view.service.spec),
-            anonymous_homes: anonymous::homes(view),
             rankings: BTreeMap::new(),
             host_access: BTreeMap::new(),
         }
@@ -131,12 +129,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
                 return Ok(choice);
             }
         }
-        // A task that starts beside its predecessor gets no volumes from it.
-        if (request.stops_first || request.replaces.is_empty())
-            && let Some(home) = self.anonymous_home(request.slot)
-            && (home.has_data || !self.is_avoided(home.node.id))
-            && let Ok(choice) = self.try_node(request, home.node)
-        {
+        if let Some(choice) = self.with_local_data(request)? {
             return Ok(choice);
         }
         let best = self.best(request.version, request.spec);
@@ -150,9 +143,21 @@ impl<'v, 'a> Candidates<'v, 'a> {
         }
     }
 
-    /// The node with the slot's anonymous volumes.
-    pub fn anonymous_home(&self, slot: SlotId) -> Option<AnonymousHome<'a>> {
-        self.anonymous_homes.get(&slot).copied()
+    /// `None` if any node will do. A task that starts beside its predecessor gets no volumes from it.
+    fn with_local_data(&mut self, request: &Request<'_, 'a>) -> Result<Option<Choice<'a>>, Blocked> {
+        let takes_over = request.stops_first || request.replaces.is_empty();
+        let Some(PreferredNode { node, has_data }) = preferred_node(self.view, request.slot) else {
+            return Ok(None);
+        };
+        if !takes_over || (!has_data && self.is_avoided(node.id)) {
+            return Ok(None);
+        }
+        match self.try_node(request, node) {
+            Err(obstacle) if has_data && obstacle.prospect() == Prospect::Soon => {
+                Err(Blocked::by_nodes(&[(&node.hostname, obstacle)]))
+            }
+            result => Ok(result.ok()),
+        }
     }
 
     /// The best node that is not impaired, and on which no task of the service has kept failing.

@@ -1,42 +1,53 @@
-//! Finds the nodes on which slots have anonymous volumes. Unlike a named volume, these do not tie a task to its node.
+//! Finds the data that slots have in anonymous volumes and bind mounts. Unlike a named volume, it has no record, and a drain leaves it behind.
 
 use crate::slots::ServiceView;
-use alloc::collections::BTreeMap;
-use alloc::vec::Vec;
+use alloc::string::String;
 use swarm_model::{ANONYMOUS_VOLUMES_LEVEL, Node, SlotId, Task};
+use swarm_services::local_binds;
+
+/// What a slot lacks if it starts on another node.
+pub enum LocalData {
+    /// The source of a bind mount. Another node would create it empty, and nothing would fail.
+    Directory(String),
+    /// Another host may have its own copy of a bind mount, and many anonymous volumes are caches. So these must still fail over.
+    Dispensable,
+}
+
+impl LocalData {
+    /// `None` if the task has no such data, or its service does not need it.
+    pub fn of(view: &ServiceView<'_>, task: &Task) -> Option<Self> {
+        let spec = &view.service.spec;
+        if spec.mode.is_job() || spec.leaves_volumes {
+            return None;
+        }
+        let binds = local_binds(view.service, task);
+        if let Some(mount) = binds.iter().find(|mount| mount.bind.create_mountpoint) {
+            return Some(Self::Directory(mount.source.clone()));
+        }
+        (!binds.is_empty() || !task.status.data.written_volumes().is_empty()).then_some(Self::Dispensable)
+    }
+}
 
 #[derive(Clone, Copy)]
-pub struct AnonymousHome<'a> {
+pub struct PreferredNode<'a> {
     pub node: &'a Node,
     /// The slot stays even if its tasks keep failing there.
     pub has_data: bool,
 }
 
-/// Has the slots whose last container has such a volume, on a node that hands it over. An empty one counts, because nodes report its
-/// first file with a delay.
-pub fn homes<'a>(view: &ServiceView<'a>) -> BTreeMap<SlotId, AnonymousHome<'a>> {
-    let tasks = || view.state.tasks_of(&view.service.id).chain(before_removal(view));
-    if view.service.spec.mode.is_job() || !tasks().any(has_volumes) {
-        return BTreeMap::new();
+/// The node of the slot's last container, if it has created a directory for it, or hands its anonymous volumes over. An empty volume
+/// counts, because nodes report its first file with a delay.
+pub fn preferred_node<'a>(view: &ServiceView<'a>, slot: SlotId) -> Option<PreferredNode<'a>> {
+    let task = view.last_started(slot).filter(|_| !view.service.spec.mode.is_job())?;
+    let node = view.state.node(&task.node)?;
+    if matches!(LocalData::of(view, task), Some(LocalData::Directory(_))) {
+        return Some(PreferredNode { node, has_data: true });
     }
-    let mut started: Vec<&Task> = tasks().filter(|task| task.status.has_had_container()).collect();
-    started.sort_by_key(|task| (task.wanted, task.revision));
-    let last: BTreeMap<SlotId, &Task> = started.into_iter().map(|task| (task.slot_id(), task)).collect();
-    last.into_iter().filter_map(|(slot, task)| Some((slot, home(view, task)?))).collect()
-}
-
-/// The former tasks of a service that its release has removed and created again.
-fn before_removal<'a>(view: &ServiceView<'a>) -> impl Iterator<Item = &'a Task> {
-    let replaced = view.state.stages().flat_map(|stage| stage.replaced.values());
-    replaced.filter(|replaced| replaced.id == view.service.id).flat_map(|replaced| &replaced.tasks)
-}
-
-fn home<'a>(view: &ServiceView<'a>, task: &Task) -> Option<AnonymousHome<'a>> {
-    let node = view.state.node(&task.node).filter(|node| node.features >= ANONYMOUS_VOLUMES_LEVEL)?;
     // Below that level, the cluster cannot tell data from the image's files.
     let has_data = view.state.feature_level() >= ANONYMOUS_VOLUMES_LEVEL
         && !task.status.data.written_volumes().is_empty();
-    has_volumes(task).then_some(AnonymousHome { node, has_data })
+    (node.features >= ANONYMOUS_VOLUMES_LEVEL && has_volumes(task))
+        .then_some(PreferredNode { node, has_data })
 }
 
 /// A cluster below `ANONYMOUS_VOLUMES_LEVEL` records no paths.

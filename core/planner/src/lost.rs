@@ -1,56 +1,14 @@
-//! Decides when a task whose node is away is replaced, and when it stops.
+//! Decides when a task whose node is away stops.
 //!
 //! Its container may well run, as on a host that is only paused. So the task stays wanted until its replacement is ready, and keeps its
 //! slot if its node returns first. Only a task that must not run twice is told to stop as soon as its replacement is placed.
 
-use crate::obstacle::{Blocked, Prospect, WaitCause};
-use crate::outage::Outages;
-use crate::presence::{HICCUP_MS, Presence, RECOVERY_MS};
+use crate::local_data::preferred_node;
+use crate::presence::{Presence, RECOVERY_MS};
 use crate::slots::{ServiceView, SlotView};
-use crate::{anonymous, volumes};
-use alloc::format;
-use swarm_model::duration::exact_ms;
-use swarm_model::{NodeState, PublishMode, RESCHEDULE_AFTER_LABEL, Task, parse_reschedule_after};
+use crate::volumes;
+use swarm_model::{PublishMode, Task};
 use swarm_services::{DataKind, data_left_behind};
-
-/// Holds back the replacements of tasks whose nodes may return.
-#[derive(Default)]
-pub struct Patience {
-    outages: Outages,
-}
-
-impl Patience {
-    /// Why and for how long the slot of this lost task gets no other one. A task that does not run is not worth a wait.
-    pub fn wait_for(&mut self, view: &ServiceView<'_>, task: &Task) -> Option<(Blocked, u64)> {
-        let node = view.state.node(&task.node)?;
-        if node.status.state != NodeState::Down || node.is_drained() || !task.status.has_running_container() {
-            return None;
-        }
-        let host = &node.hostname;
-        let after_ms = reschedule_after_ms(view, task);
-        // The leader's clock may be behind that of its predecessor.
-        let (reason, left_ms) = match after_ms.saturating_sub(view.now_ms.abs_diff(node.status.since_ms)) {
-            0 => (
-                format!("waiting for {host} to return, because many nodes have vanished at once"),
-                self.outages.left_ms(view, node)?,
-            ),
-            left_ms => {
-                (format!("waiting up to {} for {host} to return or be drained", exact_ms(after_ms)), left_ms)
-            }
-        };
-        Some((Blocked::new(WaitCause::DownNode, Prospect::NodeUnavailable, reason), left_ms))
-    }
-}
-
-/// A replacement would start without the data in a bind mount or an anonymous volume, and a hiccup is not worth that.
-fn reschedule_after_ms(view: &ServiceView<'_>, task: &Task) -> u64 {
-    let label = view.service.spec.labels.get(RESCHEDULE_AFTER_LABEL);
-    if let Some(own_ms) = label.and_then(|text| parse_reschedule_after(text)) {
-        return own_ms;
-    }
-    let least_ms = if data_left_behind(view.service, task).is_empty() { 0 } else { HICCUP_MS };
-    view.state.cluster().map_or(0, |cluster| cluster.settings.reschedule_after_ms).max(least_ms)
-}
 
 /// True if the lost task stays wanted beside its replacement.
 pub fn is_kept(view: &ServiceView<'_>, task: &Task) -> bool {
@@ -99,5 +57,6 @@ fn is_tied(view: &ServiceView<'_>, slot: &SlotView<'_>, task: &Task) -> bool {
     slot.id.node().is_some()
         || slot.tasks.iter().any(|other| other.node == task.node && may_run(other))
         || !matches!(volumes::home(view, slot.id, task.version), Ok(None))
-        || anonymous::homes(view).get(&slot.id).is_some_and(|home| home.has_data && home.node.id == task.node)
+        || preferred_node(view, slot.id)
+            .is_some_and(|preferred| preferred.has_data && preferred.node.id == task.node)
 }

@@ -262,7 +262,7 @@ impl Obstacle {
         format!("{host} {}", self.phrases().0)
     }
 
-    fn prospect(&self) -> Prospect {
+    pub fn prospect(&self) -> Prospect {
         match self {
             Self::State(NodeState::Unknown) | Self::Restarting | Self::EngineAway => Prospect::Soon,
             Self::State(_) | Self::Availability(_) | Self::NoEngine => Prospect::NodeUnavailable,

@@ -8,7 +8,7 @@ use swarm_state::State;
 pub const GRACE_MS: u64 = 2 * 60_000;
 /// A node that loses its session again within this time has not recovered.
 pub const RECOVERY_MS: u64 = 10_000;
-/// How long a lost node is awaited if giving up on it has a price: data, a hook's result, a rollout, or the load on the other nodes.
+/// How long a lost node is awaited if giving up on it has a price: a hook's result, a rollout, or the load on the other nodes.
 pub const HICCUP_MS: u64 = 30_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,6 +85,11 @@ impl Presence {
 
 pub fn is_task_lost(state: &State, task: &Task, now_ms: u64) -> bool {
     Presence::of_task(state, task, now_ms).is_lost()
+}
+
+/// True if the task has not ended, and its node cannot say what has become of it.
+pub fn is_status_stale(state: &State, task: &Task, now_ms: u64) -> bool {
+    !task.status.state.is_final() && is_task_lost(state, task, now_ms)
 }
 
 /// Only for a node that is Down.

@@ -13,10 +13,11 @@ use crate::backend_wait::check_backends;
 use crate::budget::{Budget, Stage};
 use crate::callers::{paused_hand_overs, wait_for_caller};
 use crate::classify::{Replacement, SlotTasks, keeps_failing};
-use crate::lost::{Patience, is_confirmed, is_kept, returning_for_ms};
+use crate::lost::{is_confirmed, is_kept, returning_for_ms};
 use crate::memory::MemoryReports;
 use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting, unavailability};
 use crate::pace::Pace;
+use crate::patience::{Patience, Wait};
 use crate::place::Placer;
 use crate::prerequisites::check_prerequisites;
 use crate::rebalance::FailingNodes;
@@ -141,8 +142,10 @@ impl<'v, 'a> Replacer<'v, 'a> {
     /// Fails while a node with a task of the slot has time left to return.
     fn check_patience(&mut self, target: &Target<'v, 'a>) -> Result<(), Blocked> {
         let wait = target.tasks.lost.iter().find_map(|task| self.patience.wait_for(self.view, task));
-        let Some((blocked, left_ms)) = wait else { return Ok(()) };
-        self.pace.wake_in(left_ms);
+        let Some(Wait { blocked, left_ms }) = wait else { return Ok(()) };
+        if let Some(left_ms) = left_ms {
+            self.pace.wake_in(left_ms);
+        }
         Err(blocked)
     }
 

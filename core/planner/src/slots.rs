@@ -9,7 +9,7 @@ use core::cell::OnceCell;
 use core::cmp::Reverse;
 use swarm_model::{
     Availability, Node, NodeId, NodeState, Revision, Service, ServiceMode, Slot, SlotId, SlotResult, Task,
-    Volume,
+    TaskId, Volume,
 };
 use swarm_services::moves_stop_first;
 use swarm_state::State;
@@ -59,6 +59,8 @@ pub struct ServiceView<'a> {
     pub volumes: Vec<Cow<'a, Volume>>,
     /// Read from the service's document on first use.
     moves_stop_first: OnceCell<bool>,
+    /// References in a cell would make the view's lifetime invariant.
+    last_started: OnceCell<BTreeMap<SlotId, TaskId>>,
 }
 
 impl<'a> ServiceView<'a> {
@@ -84,6 +86,7 @@ impl<'a> ServiceView<'a> {
             surplus: Vec::new(),
             volumes,
             moves_stop_first: OnceCell::new(),
+            last_started: OnceCell::new(),
         };
         let wanted = match service.spec.mode {
             ServiceMode::Replicated { replicas } => view.replicas(&slots, replicas as usize),
@@ -116,6 +119,12 @@ impl<'a> ServiceView<'a> {
 
     pub fn may_run_twice(&self, task: &Task) -> bool {
         !self.service.spec.mode.is_job() && !self.moves_stop_first(task.version)
+    }
+
+    /// The task with the slot's last container.
+    pub fn last_started(&self, slot: SlotId) -> Option<&'a Task> {
+        let id = self.last_started.get_or_init(|| last_started(self.state, self.service)).get(&slot)?;
+        self.state.task(id).or_else(|| before_removal(self.state, self.service).find(|task| task.id == *id))
     }
 
     /// True if a task has been told to stop, and its node can still report that it has.
@@ -278,4 +287,17 @@ impl<'a> ServiceView<'a> {
 /// The service's tasks that run and are meant to.
 pub fn running<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Task> + use<'a> {
     state.tasks_of(&service.id).filter(|task| task.wanted && task.is_running())
+}
+
+fn last_started(state: &State, service: &Service) -> BTreeMap<SlotId, TaskId> {
+    let tasks = state.tasks_of(&service.id).chain(before_removal(state, service));
+    let mut started: Vec<&Task> = tasks.filter(|task| task.status.has_had_container()).collect();
+    started.sort_by_key(|task| (task.wanted, task.revision));
+    started.into_iter().map(|task| (task.slot_id(), task.id)).collect()
+}
+
+/// The former tasks of a service that its release has removed and created again.
+fn before_removal<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = &'a Task> {
+    let replaced = state.stages().flat_map(|stage| stage.replaced.values());
+    replaced.filter(|replaced| replaced.id == service.id).flat_map(|replaced| &replaced.tasks)
 }

@@ -35,7 +35,7 @@ pub struct GuardedBind {
     pub path: String,
     /// True if the engine creates the path when it is missing.
     pub is_created: bool,
-    is_writable: bool,
+    pub is_writable: bool,
 }
 
 impl GuardedMounts {

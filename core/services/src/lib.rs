@@ -109,13 +109,13 @@ pub use start_wait::StartFindings;
 pub use step_job::{StepPlace, step_job};
 pub use stop_delay::StopDelay;
 pub use stored_data::{
-    data_left_behind, has_mount_at, has_writable_data, hook_output_warnings, moves_stop_first,
+    data_left_behind, has_mount_at, has_writable_data, hook_output_warnings, local_binds, moves_stop_first,
     updates_start_first,
 };
 pub use swarm_spec::image::canonical as canonical_image;
 pub use swarm_spec::{
     DataKind, DataMount, ProjectFiles, RestartCondition, RestartPolicy, TaskTemplate, check_canaries,
-    is_built_in_network, name_in,
+    is_built_in_network, is_shared_file_system, name_in,
 };
 pub use unprivileged::describe_host_access;
 pub use work::{

@@ -167,7 +167,7 @@ impl TaskHistory {
     }
 
     /// Takes what `found` says about the anonymous volumes of the last container.
-    pub fn note_anonymous_volumes(&mut self, found: DataStatus) {
+    pub fn note_data(&mut self, found: DataStatus) {
         self.data = DataStatus { missing: self.data.missing.take(), ..found };
     }
 

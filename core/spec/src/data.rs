@@ -12,6 +12,23 @@ pub const RENEWAL_LABEL: &str = "swarm.renew-anon-volumes";
 
 /// With these values of the option `type`, the local driver mounts storage of other machines.
 const NETWORK_FILE_SYSTEMS: [&str; 7] = ["nfs", "nfs4", "cifs", "smb3", "ceph", "9p", "glusterfs"];
+/// Several hosts can mount these too, but a volume of such a type counts as local.
+const CLUSTER_FILE_SYSTEMS: [&str; 14] = [
+    "virtiofs",
+    "gfs2",
+    "ocfs2",
+    "lustre",
+    "beegfs",
+    "gpfs",
+    "ceph-fuse",
+    "sshfs",
+    "juicefs",
+    "seaweedfs",
+    "mfs",
+    "s3fs",
+    "gcsfuse",
+    "rclone",
+];
 /// These paths, and those below them, hold the host's interfaces and settings, or do not survive a reboot.
 const SYSTEM_PATHS: [&str; 7] =
     ["/dev", "/proc", "/sys", "/run", "/var/run", "/etc/localtime", "/etc/timezone"];
@@ -20,7 +37,7 @@ const SYSTEM_PATHS: [&str; 7] =
 pub enum DataKind {
     /// A named or external volume on one node. The task stays with it.
     LocalVolume,
-    /// Belongs to a slot on one node. The task does not wait for that node.
+    /// Belongs to a slot on one node. The task waits only minutes for that node.
     AnonymousVolume,
     /// A writable directory of the host. It may be local, or a share that all nodes have mounted.
     BindMount,
@@ -94,6 +111,12 @@ impl Mount {
     }
 }
 
+/// True if other hosts can mount the same files. `kind`: as in the kernel's table of mounts, such as `nfs4` or `fuse.glusterfs`.
+pub fn is_shared_file_system(kind: &str) -> bool {
+    let name = kind.strip_prefix("fuse.").unwrap_or(kind);
+    NETWORK_FILE_SYSTEMS.contains(&name) || CLUSTER_FILE_SYSTEMS.contains(&name)
+}
+
 /// True if `path` is `directory`, or lies below it.
 pub fn is_within(path: &str, directory: &str) -> bool {
     path.strip_prefix(directory).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -160,6 +183,12 @@ mod tests {
     fn service(mount: &str, update: &str) -> ServiceSpec {
         let task = format!(r#"{{"ContainerSpec": {{"Mounts": [{{"Target": "/data", {mount}}}]}}}}"#);
         ServiceSpec::parse(&format!(r#"{{"TaskTemplate": {task}, "UpdateConfig": {{{update}}}}}"#)).unwrap()
+    }
+
+    #[test]
+    fn fuse_is_shared_only_if_its_program_is() {
+        let kinds = ["nfs4", "fuse.glusterfs", "virtiofs", "fuse.mergerfs", "ext4"];
+        assert_eq!(kinds.map(is_shared_file_system), [true, true, true, false, false]);
     }
 
     #[test]

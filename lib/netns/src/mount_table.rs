@@ -1,5 +1,6 @@
 //! Parses a process's table of mounts (proc_pid_mountinfo(5)).
 
+use nix::sys::stat::{major, minor};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -14,6 +15,15 @@ pub(crate) struct MountEntry {
     /// The mount point, as the process sees it.
     pub(crate) target: PathBuf,
     pub(crate) is_read_only: bool,
+    /// Such as `ext4` or `fuse.sshfs`.
+    pub(crate) file_system: String,
+}
+
+/// The type of the file system with this `st_dev`, if the process has mounted it. `process` is a directory such as `/proc/1`.
+pub fn file_system_type(process: &Path, device: u64) -> Option<String> {
+    let device = format!("{}:{}", major(device), minor(device));
+    let mount = read_mounts(process).ok()?.into_iter().find(|mount| mount.device == device)?;
+    Some(mount.file_system)
 }
 
 /// `process` is a directory such as `/proc/1`.
@@ -31,6 +41,7 @@ fn parse_line(line: &str) -> Option<MountEntry> {
         source: unescape(source),
         target: unescape(target).into(),
         is_read_only: options.split(',').any(|option| option == "ro"),
+        file_system: line.split_once(" - ")?.1.split(' ').next()?.to_owned(),
     })
 }
 
@@ -42,13 +53,14 @@ fn unescape(path: &str) -> String {
 #[cfg(test)]
 #[test]
 fn line_with_escaped_paths_is_parsed() {
-    let line = r"652 635 0:27 /a\040b/docker.sock//deleted /c\134040 ro,relatime master:5 - tmpfs tmpfs rw";
+    let line = r"652 635 0:27 /a\040b/docker.sock//deleted /c\134040 ro,relatime master:5 - tmpfs none rw";
     let expected = MountEntry {
         id: 652,
         device: "0:27".into(),
         source: "/a b/docker.sock//deleted".into(),
         target: r"/c\040".into(),
         is_read_only: true,
+        file_system: "tmpfs".into(),
     };
     assert_eq!(parse_line(line), Some(expected));
 }

@@ -4408,7 +4408,7 @@ pub struct TaskStatus {
     /// that container has exited, and nothing was written to `anonymous_volumes`
     #[prost(bool, tag = "17")]
     pub has_only_image_files: bool,
-    /// this field and the next four since feature level 13
+    /// this field and those below since feature level 13
     #[prost(message, optional, tag = "18")]
     pub serves: ::core::option::Option<Serving>,
     /// of the node, when a held task got its image
@@ -4423,6 +4423,9 @@ pub struct TaskStatus {
     /// only while a service behind this site is updated
     #[prost(message, optional, tag = "22")]
     pub recheck: ::core::option::Option<Recheck>,
+    /// the last container has writable bind mounts, and all are on network file systems
+    #[prost(bool, tag = "23")]
+    pub has_only_shared_binds: bool,
     /// the task waits for it; since feature level 11
     #[prost(oneof = "task_status::MissingData", tags = "13, 14")]
     pub missing_data: ::core::option::Option<task_status::MissingData>,

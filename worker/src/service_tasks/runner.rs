@@ -225,7 +225,7 @@ impl Runner {
             || TaskTemplate::parse(&task.template).is_ok_and(|template| template.has_writable_data());
         let start_rules = StartRules { holds_data, start_period: start_period(&details) };
         board.with(task.id, |known| known.history.start_rules = start_rules);
-        board.with(task.id, |known| known.history.note_anonymous_volumes(data));
+        board.with(task.id, |known| known.history.note_data(data));
         let last_check = details.state.health.log.last();
         // The output of a health check is plain text without stream headers, like that of a terminal.
         let is_plain_text = true;

@@ -93,7 +93,7 @@ fn shared_file(stack: &str, file: &StackSecretOrConfig, deployed: &Deployed) -> 
     })
 }
 
-/// The scheduler keeps a task with its volumes, but knows nothing of the data in a bind mount.
+/// The scheduler keeps a task with its volumes, but a drain leaves the data in a bind mount behind.
 fn movable_bind(service: &StackService, deployed: &Deployed) -> Option<String> {
     let spec = &service.spec;
     let can_move =

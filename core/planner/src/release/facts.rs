@@ -3,7 +3,7 @@
 use crate::backend_wait::failed_backend;
 use crate::counts::{count_wanted, finished_slots};
 use crate::obstacle::WaitCause;
-use crate::presence::{Presence, is_task_lost};
+use crate::presence::{Presence, is_status_stale};
 use crate::rechecks::broken_site;
 use crate::runs::next_run_ms;
 use crate::strategy::{Strategy, has_unproven_predecessor};
@@ -99,7 +99,7 @@ fn task_facts(state: &State, task: &Task, now_ms: u64) -> TaskFacts {
     TaskFacts {
         hostname: state.hostname(task.node),
         is_reachable: Presence::of_task(state, task, now_ms).may_report(),
-        is_lost: !task.status.state.is_final() && is_task_lost(state, task, now_ms),
+        is_lost: is_status_stale(state, task, now_ms),
         is_current: state.service(&task.service).is_some_and(|service| service.version == task.version),
         slot: task.slot,
         wanted: task.wanted,

@@ -8,8 +8,8 @@ use crate::{Refusal, Reply, ReportTasks, State};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use swarm_model::{
-    ANONYMOUS_VOLUMES_LEVEL, FailedAttempt, NodeId, SAFE_DEFAULTS_LEVEL, ServiceId, SessionId, SlotId, Task,
-    TaskId, TaskState, TaskStatus,
+    FailedAttempt, NodeId, RESCHEDULE_LEVEL, SAFE_DEFAULTS_LEVEL, ServiceId, SessionId, SlotId, Task, TaskId,
+    TaskState, TaskStatus,
 };
 
 pub fn report(step: &mut Step<'_>, report: &ReportTasks) -> Result<Reply, Refusal> {
@@ -22,7 +22,7 @@ pub fn report(step: &mut Step<'_>, report: &ReportTasks) -> Result<Reply, Refusa
         for text in status.last_attempt.iter().flat_map(|attempt| [&attempt.message, &attempt.container]) {
             size::check_text("the last attempt", text, MAX_MESSAGE_BYTES)?;
         }
-        if status.data != status.data.bounded(ANONYMOUS_VOLUMES_LEVEL) {
+        if status.data != status.data.bounded(RESCHEDULE_LEVEL) {
             return Err(Refusal::Invalid("the report on a task's data is too large".into()));
         }
         if status.start != status.start.bounded(SAFE_DEFAULTS_LEVEL) {

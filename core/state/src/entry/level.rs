@@ -12,8 +12,9 @@ use swarm_model::{
     FIRST_RELEASED_LEVEL, FULL_DISK_LEVEL, FailureReason, GROWTH_LEVEL, HAND_OVER_LEVEL, IMAGES_LEVEL,
     IPV6_DISABLED_LEVEL, KEPT_TASKS_LEVEL, LOGIN_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, ORPHANS_LEVEL,
     POLICY_LEVEL, REACHABILITY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RELEASE_RUNS_LEVEL, RELEASES_LEVEL,
-    RESTARTS_LEVEL, ROUTES_LEVEL, SAFE_DEFAULTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SIZED_SUBNETS_LEVEL,
-    SLOTS_LEVEL, TUNNELS_LEVEL, TaskStatus, USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
+    RESCHEDULE_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SAFE_DEFAULTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL,
+    SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, TUNNELS_LEVEL, TaskStatus, USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL,
+    highest_level,
 };
 
 impl Command {
@@ -119,8 +120,10 @@ impl Command {
                 let has_handover = report.tasks.iter().any(|(_, status)| status.data.has_handover_fields());
                 let has_probe = report.tasks.iter().any(|(_, status)| status.lacked_http_response());
                 let has_start = report.tasks.iter().any(|(_, status)| reports_start(status));
+                let has_share = report.tasks.iter().any(|(_, status)| status.data.has_only_shared_binds);
                 highest_level(&[
                     (has_start, SAFE_DEFAULTS_LEVEL),
+                    (has_share, RESCHEDULE_LEVEL),
                     (has_data, DATA_LEVEL),
                     (has_handover, ANONYMOUS_VOLUMES_LEVEL),
                     (has_probe, RELEASE_RUNS_LEVEL),

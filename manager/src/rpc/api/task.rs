@@ -6,7 +6,7 @@ use swarm_model::{
     AttemptEnd, FailedAttempt, FailureReason, NodeState, Service, SlotId, SlotResult, Task, TaskId,
     TaskState, TaskStatus,
 };
-use swarm_planner::{UnsuitableNodes, WaitCause, Waiting, finished_slots, is_task_lost};
+use swarm_planner::{UnsuitableNodes, WaitCause, Waiting, finished_slots, is_status_stale};
 use swarm_proto::v1;
 use swarm_state::State;
 
@@ -51,7 +51,7 @@ pub fn to_message(state: &State, task: &Task, waits: &BTreeMap<TaskId, Waiting>)
         last_failure: last_failure.to_owned(),
         last_failure_ms,
         is_node_down: is_node_down && !task.status.state.is_final(),
-        is_lost: is_task_lost(state, task, swarm_os::now_ms()) && !task.status.state.is_final(),
+        is_lost: is_status_stale(state, task, swarm_os::now_ms()),
         step_of: step_owner(state, &task.service).map(|owner| owner.service.to_string()).unwrap_or_default(),
         is_canary: Some(state.service(&task.service).is_some_and(|service| service.is_current_canary(task))),
         awaits_daemon: wait.is_some_and(|wait| wait.cause == WaitCause::Daemon),

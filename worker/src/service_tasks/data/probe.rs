@@ -1,14 +1,16 @@
 //! Looks at volumes and host paths as the engine sees them.
 
-use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
+use rustix::fs::{Mode, OFlags, ResolveFlags, fstat, openat, openat2};
 use rustix::io::Errno;
 use std::fs::{self, File};
 use std::io;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
+use swarm_netns::file_system_type;
 use swarm_services::{DirectoryId, FoundVolume};
 use tokio::task::spawn_blocking;
 
@@ -41,20 +43,34 @@ pub(super) async fn path_exists(docker: &DockerClient, path: &str) -> Option<boo
     spawn_blocking(move || exists_in(&root, &path)).await.ok()?
 }
 
+/// The type of the file system that holds the path. It waits like [`path_exists`].
+pub(super) async fn file_system(docker: &DockerClient, path: &str) -> Option<String> {
+    let root = docker.engine_path(Path::new("/")).ok()?;
+    let path = path.to_owned();
+    spawn_blocking(move || file_system_in(&root, &path)).await.ok()?
+}
+
+/// `root`: `/proc/PID/root`, or `/` for this process.
+fn file_system_in(root: &Path, path: &str) -> Option<String> {
+    let device = fstat(open_in(&File::open(root).ok()?, path).ok()?).ok()?.st_dev;
+    file_system_type(root.parent().unwrap_or(Path::new("/proc/self")), device)
+}
+
 pub(crate) fn exists_in(root: &Path, path: &str) -> Option<bool> {
-    // An absolute link must not lead into this daemon's mount namespace, which hides some directories.
-    match openat2(
-        File::open(root).ok()?,
-        path,
-        OFlags::PATH | OFlags::CLOEXEC,
-        Mode::empty(),
-        ResolveFlags::IN_ROOT,
-    ) {
+    match open_in(&File::open(root).ok()?, path) {
         Ok(_) => Some(true),
         Err(Errno::NOENT) => Some(false),
-        // Kernels before 5.6, and sandboxes that filter the call.
-        Err(Errno::NOSYS | Errno::PERM) => root.join(path.trim_start_matches('/')).try_exists().ok(),
         Err(_) => None,
+    }
+}
+
+fn open_in(root: &File, path: &str) -> Result<OwnedFd, Errno> {
+    let flags = OFlags::PATH | OFlags::CLOEXEC;
+    // An absolute link must not lead into this daemon's mount namespace, which hides some directories.
+    match openat2(root, path, flags, Mode::empty(), ResolveFlags::IN_ROOT) {
+        // Kernels before 5.6, and sandboxes that filter the call.
+        Err(Errno::NOSYS | Errno::PERM) => openat(root, format!("./{path}"), flags, Mode::empty()),
+        result => result,
     }
 }
 
@@ -68,5 +84,12 @@ mod tests {
         fs::create_dir(root.path().join("only-here")).unwrap();
         std::os::unix::fs::symlink("/only-here", root.path().join("link")).unwrap();
         assert_eq!(["/link", "/etc"].map(|path| exists_in(root.path(), path)), [Some(true), Some(false)]);
+    }
+
+    #[test]
+    fn file_system_is_found_in_the_table_of_the_roots_process() {
+        for root in ["/", "/proc/self/root"] {
+            assert_eq!(file_system_in(Path::new(root), "/proc/sys").as_deref(), Some("proc"));
+        }
     }
 }

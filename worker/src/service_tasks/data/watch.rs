@@ -9,7 +9,7 @@ use swarm_engine::api::ContainerDetails;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
 use swarm_model::{AnonymousVolume, AssignedTask, DataStatus};
-use swarm_services::{FoundVolume, GuardedBind, GuardedMounts};
+use swarm_services::{FoundVolume, GuardedBind, GuardedMounts, is_shared_file_system};
 use tokio::time::timeout;
 
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
@@ -41,7 +41,7 @@ impl DataWatch {
         self.pause.unwrap_or(Duration::MAX)
     }
 
-    /// Returns what the task's status says about the container's anonymous volumes.
+    /// Returns what the task's status says about the container's anonymous volumes and bind mounts.
     pub(in crate::service_tasks) async fn observe(
         &mut self,
         host: &WorkerContext,
@@ -61,6 +61,7 @@ impl DataWatch {
             let found = DataStatus {
                 notices: find_notices(host, docker, task, &anonymous).await,
                 anonymous_paths: anonymous.iter().map(|volume| volume.target.clone()).collect(),
+                has_only_shared_binds: has_only_shared_binds(docker, &mounts.binds).await,
                 ..DataStatus::default()
             };
             let empty = named.chain(anonymous.into_iter().map(Watched::Anonymous)).collect();
@@ -113,6 +114,17 @@ fn anonymous_volumes(container: &ContainerDetails) -> Vec<AnonymousVolume> {
     mounts
         .map(|mount| AnonymousVolume { name: mount.name.clone(), target: mount.destination.clone() })
         .collect()
+}
+
+async fn has_only_shared_binds(docker: &DockerClient, binds: &[GuardedBind]) -> bool {
+    let writable = Vec::from_iter(binds.iter().filter(|bind| bind.is_writable));
+    for bind in &writable {
+        let kind = timeout(PATH_DEADLINE, probe::file_system(docker, &bind.path)).await;
+        if !kind.ok().flatten().is_some_and(|kind| is_shared_file_system(&kind)) {
+            return false;
+        }
+    }
+    !writable.is_empty()
 }
 
 async fn note_binds(host: &WorkerContext, docker: &DockerClient, task: &AssignedTask, binds: &[GuardedBind]) {
