@@ -31,6 +31,7 @@ pub struct ServiceOnOneHost {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Recovery {
     WaitsForVolume,
+    WaitsForDirectory,
     NoOtherNode,
     Rescheduled,
 }
@@ -48,8 +49,13 @@ impl HostLossFacts {
             Some(host) => Some(format!("losing {host}, the only edge node, would take down every site")),
             None => self.note_on_addresses(),
         };
-        let of_services = [Recovery::WaitsForVolume, Recovery::NoOtherNode, Recovery::Rescheduled]
-            .map(|recovery| self.note_on_services(recovery));
+        let of_services = [
+            Recovery::WaitsForVolume,
+            Recovery::WaitsForDirectory,
+            Recovery::NoOtherNode,
+            Recovery::Rescheduled,
+        ]
+        .map(|recovery| self.note_on_services(recovery));
         [of_manager, of_edge].into_iter().chain(of_services).flatten().collect()
     }
 
@@ -67,6 +73,9 @@ impl HostLossFacts {
         let effect = match recovery {
             Recovery::WaitsForVolume => {
                 "take down these services until it is back or their volumes are restored"
+            }
+            Recovery::WaitsForDirectory => {
+                "take down these services until it is back, because it has their bind mounts"
             }
             Recovery::NoOtherNode => "take down these services, which could not start on another node",
             Recovery::Rescheduled => "interrupt these services until they have started on another node",

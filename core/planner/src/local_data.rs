@@ -2,7 +2,7 @@
 
 use crate::slots::ServiceView;
 use alloc::string::String;
-use swarm_model::{ANONYMOUS_VOLUMES_LEVEL, Node, SlotId, Task};
+use swarm_model::{ANONYMOUS_VOLUMES_LEVEL, Node, Service, SlotId, Task};
 use swarm_services::local_binds;
 
 /// What a slot lacks if it starts on another node.
@@ -14,13 +14,12 @@ pub enum LocalData {
 }
 
 impl LocalData {
-    /// `None` if the task has no such data, or its service does not need it.
-    pub fn of(view: &ServiceView<'_>, task: &Task) -> Option<Self> {
-        let spec = &view.service.spec;
-        if spec.mode.is_job() || spec.leaves_volumes {
+    /// `None` if the task has no such data, or its service does not need it. A task with named volumes follows those, as in a restore.
+    pub fn of(service: &Service, task: &Task) -> Option<Self> {
+        if service.spec.mode.is_job() || service.spec.leaves_volumes || !task.volumes.is_empty() {
             return None;
         }
-        let binds = local_binds(view.service, task);
+        let binds = local_binds(service, task);
         if let Some(mount) = binds.iter().find(|mount| mount.bind.create_mountpoint) {
             return Some(Self::Directory(mount.source.clone()));
         }
@@ -40,7 +39,7 @@ pub struct PreferredNode<'a> {
 pub fn preferred_node<'a>(view: &ServiceView<'a>, slot: SlotId) -> Option<PreferredNode<'a>> {
     let task = view.last_started(slot).filter(|_| !view.service.spec.mode.is_job())?;
     let node = view.state.node(&task.node)?;
-    if matches!(LocalData::of(view, task), Some(LocalData::Directory(_))) {
+    if matches!(LocalData::of(view.service, task), Some(LocalData::Directory(_))) {
         return Some(PreferredNode { node, has_data: true });
     }
     // Below that level, the cluster cannot tell data from the image's files.

@@ -7,7 +7,7 @@ use crate::slots::ServiceView;
 use alloc::format;
 use alloc::string::String;
 use swarm_model::duration::exact_ms;
-use swarm_model::{Node, NodeState, RESCHEDULE_AFTER_LABEL, Task, parse_reschedule_after};
+use swarm_model::{Node, NodeState, RESCHEDULE_AFTER_LABEL, Service, Task, parse_reschedule_after};
 
 /// Long enough for a server to reboot.
 const REBOOT_MS: u64 = 5 * 60_000;
@@ -35,10 +35,9 @@ impl Patience {
         let node = view.state.node(&task.node).filter(|node| view.suits(node))?;
         let data = data_on_its_node(view, task);
         let may_run = node.status.state == NodeState::Down && task.status.has_running_container();
-        let label = view.service.spec.labels.get(RESCHEDULE_AFTER_LABEL);
         let cluster_ms = view.state.cluster().map_or(0, |cluster| cluster.settings.reschedule_after_ms);
         let host = &node.hostname;
-        let after_ms = match (label.and_then(|text| parse_reschedule_after(text)), data) {
+        let after_ms = match (own_wait_ms(view.service), data) {
             (_, None) if !may_run => return None,
             (Some(own_ms), _) => own_ms,
             (None, None) => cluster_ms,
@@ -64,9 +63,18 @@ impl Patience {
     }
 }
 
+/// True if the task would get no replacement after the loss of its host, because of a bind mount.
+pub fn would_wait_for_directory(service: &Service, task: &Task) -> bool {
+    own_wait_ms(service).is_none() && matches!(LocalData::of(service, task), Some(LocalData::Directory(_)))
+}
+
+fn own_wait_ms(service: &Service) -> Option<u64> {
+    parse_reschedule_after(service.spec.labels.get(RESCHEDULE_AFTER_LABEL)?)
+}
+
 /// In an update, the data may be that of the task's predecessor.
 fn data_on_its_node(view: &ServiceView<'_>, task: &Task) -> Option<LocalData> {
-    LocalData::of(view, view.last_started(task.slot_id()).filter(|last| last.node == task.node)?)
+    LocalData::of(view.service, view.last_started(task.slot_id()).filter(|last| last.node == task.node)?)
 }
 
 /// A node that has only lost its engine keeps its state.

@@ -345,6 +345,7 @@ fn task_stays_with_its_directory_until_the_node_is_drained() {
     let mut cluster = with_data(created(), DataStatus::default(), &[]);
     let before = cluster.live_ids();
     let node = cluster.node_of(1);
+    assert!(crate::would_wait_for_directory(&cluster.service(1), &cluster.live(1)[0]));
     cluster.lose(node);
     cluster.wait(7 * 86_400_000);
     assert_eq!(cluster.live_ids(), before);
