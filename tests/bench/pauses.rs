@@ -16,6 +16,8 @@ const PAUSES_S: [u64; 3] = [3, 6, 15];
 const ROUNDS: usize = 3;
 /// Long enough for a replacement that is placed at the return to become ready.
 const WATCH: Duration = Duration::from_secs(25);
+/// A request that times out is logged after ten later ones.
+const STEADY_REQUESTS: usize = 20;
 const SERVER: &str = "sleep 10; exec httpd -f -h /etc";
 /// Prints the uptime at which each request began, and its exit code.
 const CALLER: &str = "while sleep 0.1; do (read at _ </proc/uptime; timeout 1 wget -qO/dev/null http://paused/hostname 2>/dev/null; echo $at $?) & done";
@@ -54,7 +56,11 @@ fn row(seconds: u64, ours: &Paused<'_>, peer: &Paused<'_>) -> Result<Row> {
     let pause = Duration::from_secs(seconds);
     let mut our = Sample::default();
     let mut their = Sample::default();
-    in_turn(ROUNDS, |_| ours.measure(pause, &mut our), |_| peer.measure(pause, &mut their))?;
+    in_turn(
+        ROUNDS,
+        |_| ours.measure(pause, &mut our).context("swarmd"),
+        |_| peer.measure(pause, &mut their).context("Docker"),
+    )?;
     let what = format!("Host paused for {seconds} s: from its return until a single replica serves again");
     Ok(Row::time(&what, &our).beside_time(docker_name(), &our, &their))
 }
@@ -80,14 +86,13 @@ impl Paused<'_> {
         wait_for("each service runs once", || {
             Ok(self.side.running()? == 2 && self.side.running_containers()? == 2)
         })?;
-        wait_for("the replica serves", || {
-            Ok(self.requests()?.last().is_some_and(|(_, has_succeeded)| *has_succeeded))
-        })?;
+        wait_for("the replica serves", || self.is_serving())?;
         let node = self.side.cli.docker("service ps -f desired-state=running --format {{.Node}} paused")?.1;
         let (_, host) = self.hosts.iter().find(|(name, _)| *name == node.trim()).context(node.clone())?;
         host.pause(pause)?;
         let returned_s = uptime_s()?;
         interrupt::wait(WATCH)?;
+        wait_for("the replica serves again", || self.is_serving())?;
         let requests = self.requests()?;
         let last_failure_s = requests
             .iter()
@@ -99,9 +104,16 @@ impl Paused<'_> {
             .map(|(at_s, _)| *at_s)
             .filter(|at_s| *at_s > last_failure_s)
             .fold(f64::INFINITY, f64::min);
-        ensure!(recovered_s.is_finite(), "the replica does not serve {WATCH:?} after the return of its host");
+        ensure!(recovered_s.is_finite(), "the replica has failed again");
         times.push_time(Duration::from_secs_f64(recovered_s - returned_s));
         Ok(())
+    }
+
+    fn is_serving(&self) -> Result<bool> {
+        let requests = self.requests()?;
+        Ok(requests
+            .last_chunk::<STEADY_REQUESTS>()
+            .is_some_and(|last| last.iter().all(|(_, has_succeeded)| *has_succeeded)))
     }
 
     /// The uptime at which each of the latest requests began, and whether it succeeded.
