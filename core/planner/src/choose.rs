@@ -143,17 +143,21 @@ impl<'v, 'a> Candidates<'v, 'a> {
         }
     }
 
-    /// `None` if any node will do. A task that starts beside its predecessor gets no volumes from it.
+    /// `None` if any node will do. `patience` decides about a node that is lost.
     fn with_local_data(&mut self, request: &Request<'_, 'a>) -> Result<Option<Choice<'a>>, Blocked> {
-        let takes_over = request.stops_first || request.replaces.is_empty();
-        let Some(PreferredNode { node, has_data }) = preferred_node(self.view, request.slot) else {
+        let view = self.view;
+        let Some(PreferredNode { node, has_data, has_directory }) = preferred_node(view, request.slot) else {
             return Ok(None);
         };
-        if !takes_over || (!has_data && self.is_avoided(node.id)) {
+        // A task that starts beside its predecessor gets no volumes from it.
+        let finds_data = has_directory || request.stops_first || request.replaces.is_empty();
+        if !finds_data || (!has_data && self.is_avoided(node.id)) {
             return Ok(None);
         }
+        let must_stay =
+            has_directory && view.suits(node) && !Presence::of(view.state, node, view.now_ms).is_lost();
         match self.try_node(request, node) {
-            Err(obstacle) if has_data && obstacle.prospect() == Prospect::Soon => {
+            Err(obstacle) if must_stay || (has_data && obstacle.prospect() == Prospect::Soon) => {
                 Err(Blocked::by_nodes(&[(&node.hostname, obstacle)]))
             }
             result => Ok(result.ok()),

@@ -32,6 +32,8 @@ pub struct PreferredNode<'a> {
     pub node: &'a Node,
     /// The slot stays even if its tasks keep failing there.
     pub has_data: bool,
+    /// The data is a [`LocalData::Directory`], which a task finds even beside its predecessor.
+    pub has_directory: bool,
 }
 
 /// The node of the slot's last container, if it has created a directory for it, or hands its anonymous volumes over. An empty volume
@@ -40,13 +42,16 @@ pub fn preferred_node<'a>(view: &ServiceView<'a>, slot: SlotId) -> Option<Prefer
     let task = view.last_started(slot).filter(|_| !view.service.spec.mode.is_job())?;
     let node = view.state.node(&task.node)?;
     if matches!(LocalData::of(view.service, task), Some(LocalData::Directory(_))) {
-        return Some(PreferredNode { node, has_data: true });
+        return Some(PreferredNode { node, has_data: true, has_directory: true });
     }
     // Below that level, the cluster cannot tell data from the image's files.
     let has_data = view.state.feature_level() >= ANONYMOUS_VOLUMES_LEVEL
         && !task.status.data.written_volumes().is_empty();
-    (node.features >= ANONYMOUS_VOLUMES_LEVEL && has_volumes(task))
-        .then_some(PreferredNode { node, has_data })
+    (node.features >= ANONYMOUS_VOLUMES_LEVEL && has_volumes(task)).then_some(PreferredNode {
+        node,
+        has_data,
+        has_directory: false,
+    })
 }
 
 /// A cluster below `ANONYMOUS_VOLUMES_LEVEL` records no paths.

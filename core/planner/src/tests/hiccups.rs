@@ -399,6 +399,21 @@ fn update_during_a_hiccup_does_not_leave_the_directory() {
 }
 
 #[test]
+fn update_of_either_order_skips_a_paused_node_with_the_directory() {
+    for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
+        let mut cluster = with_data(created(), DataStatus::default(), &[]);
+        let before = cluster.live_ids();
+        cluster.set_availability(cluster.node_of(1), Availability::Pause);
+        cluster.update(1, |spec| {
+            spec.template = spec.template.replace("v1", "v2").into();
+            spec.update.order = order;
+        });
+        cluster.settle_for_now();
+        assert_eq!(cluster.live_ids(), before, "{order:?}");
+    }
+}
+
+#[test]
 fn version_without_the_directory_does_not_wait_for_it() {
     let mut cluster = with_data(created(), DataStatus::default(), &[]);
     let node = cluster.node_of(1);
