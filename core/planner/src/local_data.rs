@@ -5,7 +5,7 @@ use alloc::string::String;
 use swarm_model::{ANONYMOUS_VOLUMES_LEVEL, Node, Service, SlotId, Task};
 use swarm_services::local_binds;
 
-/// What a slot lacks if it starts on another node.
+/// The data that a task has on its node, apart from named volumes.
 pub enum LocalData {
     /// The source of a bind mount. Another node would create it empty, and nothing would fail.
     Directory(String),

@@ -15,6 +15,7 @@ mod hiccups;
 mod hooks;
 mod image_cleanup;
 mod joint_updates;
+mod local_data;
 mod lost;
 mod missing_data;
 mod move_results;

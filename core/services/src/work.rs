@@ -166,7 +166,7 @@ impl TaskHistory {
         self.data.missing = Some(missing);
     }
 
-    /// Takes what `found` says about the anonymous volumes of the last container.
+    /// Takes what `found` says about the anonymous volumes and bind mounts of the last container.
     pub fn note_data(&mut self, found: DataStatus) {
         self.data = DataStatus { missing: self.data.missing.take(), ..found };
     }

@@ -2,11 +2,10 @@
 
 use super::*;
 use alloc::sync::Arc;
-use serde_json::{Value, json};
 
 impl Cluster {
     /// Service 1 runs, and further tasks become ready only when the test says so.
-    fn with_slow_starts(spec: StoredSpec) -> Self {
+    pub(super) fn with_slow_starts(spec: StoredSpec) -> Self {
         let mut cluster = Self::new();
         cluster.create(1, spec);
         cluster.settle();
@@ -15,7 +14,7 @@ impl Cluster {
         cluster
     }
 
-    fn live_ids(&self) -> Vec<TaskId> {
+    pub(super) fn live_ids(&self) -> Vec<TaskId> {
         self.live(1).iter().map(|task| task.id).collect()
     }
 
@@ -31,12 +30,12 @@ impl Cluster {
     }
 
     /// The node becomes Unknown.
-    fn miss(&mut self, n: u64) {
+    pub(super) fn miss(&mut self, n: u64) {
         let message = String::new();
         self.ask(Command::SetNodeStatus { node: id(n), state: NodeState::Unknown, message, session: None });
     }
 
-    fn wait(&mut self, ms: u64) {
+    pub(super) fn wait(&mut self, ms: u64) {
         self.now_ms += ms;
         self.settle_for_now();
     }
@@ -298,140 +297,4 @@ fn lost_task_gives_up_a_port_that_its_service_has_dropped() {
     cluster.update(1, |spec| spec.ports.clear());
     cluster.settle_for_now();
     assert!(!cluster.live_ids().contains(&old));
-}
-
-/// One replica that has had a container with this data. It mounts `/srv` if `bind` has options.
-fn with_data(bind: Option<Value>, data: DataStatus, labels: &[(&str, &str)]) -> Cluster {
-    let mount =
-        |options| json!({ "Type": "bind", "Source": "/srv", "Target": "/data", "BindOptions": options });
-    let changes = [
-        ("/Mode/Replicated/Replicas", json!(1)),
-        ("/TaskTemplate/ContainerSpec/Mounts", bind.into_iter().map(mount).collect()),
-        ("/Labels", labels.iter().copied().collect()),
-    ];
-    let mut cluster = Cluster::with_slow_starts(side_by_side::site("v1", &changes));
-    cluster.report_status(cluster.live(1)[0].id, |status| TaskStatus {
-        data,
-        container: "c".into(),
-        ..status
-    });
-    cluster
-}
-
-fn created() -> Option<Value> {
-    Some(json!({ "CreateMountpoint": true }))
-}
-
-#[test]
-fn data_decides_how_long_a_task_waits_for_its_host() {
-    let shared = DataStatus { has_only_shared_binds: true, ..DataStatus::default() };
-    for (mut cluster, wait_ms) in [
-        (with_data(created(), shared, &[]), 0),
-        (with_data(created(), DataStatus::default(), &[("swarm.leave-volumes", "true")]), 0),
-        (with_data(created(), DataStatus::default(), &[(RESCHEDULE_AFTER_LABEL, "1m")]), 60_000),
-        (with_data(Some(json!({})), DataStatus::default(), &[]), 300_000),
-        (with_data(None, anonymous::with_files(), &[]), 300_000),
-    ] {
-        cluster.lose(cluster.node_of(1));
-        let lost_ms = cluster.now_ms;
-        cluster.settle();
-        let placed_ms = cluster.live(1).iter().map(|task| task.created_ms).max().unwrap();
-        assert_eq!(placed_ms.checked_sub(lost_ms), Some(wait_ms + 1));
-    }
-}
-
-#[test]
-fn task_stays_with_its_directory_until_the_node_is_drained() {
-    let mut cluster = with_data(created(), DataStatus::default(), &[]);
-    let before = cluster.live_ids();
-    let node = cluster.node_of(1);
-    assert!(crate::would_wait_for_directory(&cluster.service(1), &cluster.live(1)[0]));
-    cluster.lose(node);
-    cluster.wait(7 * 86_400_000);
-    assert_eq!(cluster.live_ids(), before);
-    let reason =
-        format!("waiting for h{node}, which has its data in /srv; to start without it, drain h{node}");
-    assert_eq!(cluster.reasons(1), [reason]);
-    cluster.set_availability(node, Availability::Drain);
-    cluster.settle();
-    assert_ne!(cluster.node_of(1), node);
-}
-
-#[test]
-fn task_with_data_outlasts_a_reboot_that_stops_its_engine_first() {
-    let mut cluster = with_data(None, anonymous::with_files(), &[]);
-    let before = cluster.live_ids();
-    let node = cluster.node_of(1);
-    cluster.wait(3_600_000);
-    cluster.report_status(before[0], |status| TaskStatus { state: TaskState::Starting, ..status });
-    cluster.lose_engine(node);
-    cluster.wait(60_000);
-    cluster.lose(node);
-    cluster.wait(180_000);
-    cluster.connect(node);
-    cluster.settle();
-    assert_eq!(cluster.live_ids(), before);
-}
-
-#[test]
-fn update_waits_for_the_host_with_the_directory_of_its_predecessor() {
-    let mut cluster = with_data(created(), DataStatus::default(), &[]);
-    let old = cluster.live_ids();
-    let node = cluster.node_of(1);
-    cluster.update(1, |spec| spec.template = spec.template.replace("v1", "v2").into());
-    cluster.settle_for_now();
-    assert!(!cluster.live_ids().contains(&old[0]));
-    cluster.lose(node);
-    cluster.wait(3_600_000);
-    assert_eq!(cluster.hosts(1), format!("h{node}"));
-}
-
-#[test]
-fn update_during_a_hiccup_does_not_leave_the_directory() {
-    let mut cluster = with_data(created(), DataStatus::default(), &[]);
-    let node = cluster.node_of(1);
-    cluster.miss(node);
-    cluster.update(1, |spec| spec.template = spec.template.replace("v1", "v2").into());
-    cluster.settle_for_now();
-    cluster.lose(node);
-    cluster.wait(60_000);
-    assert_eq!(cluster.hosts(1), format!("h{node}"));
-}
-
-#[test]
-fn update_of_either_order_skips_a_paused_node_with_the_directory() {
-    for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
-        let mut cluster = with_data(created(), DataStatus::default(), &[]);
-        let before = cluster.live_ids();
-        cluster.set_availability(cluster.node_of(1), Availability::Pause);
-        cluster.update(1, |spec| {
-            spec.template = spec.template.replace("v1", "v2").into();
-            spec.update.order = order;
-        });
-        cluster.settle_for_now();
-        assert_eq!(cluster.live_ids(), before, "{order:?}");
-    }
-}
-
-#[test]
-fn version_without_the_directory_does_not_wait_for_it() {
-    let mut cluster = with_data(created(), DataStatus::default(), &[]);
-    let node = cluster.node_of(1);
-    cluster.lose(node);
-    cluster.update(1, |spec| spec.template = spec.template.replace("/srv", "/mnt/share").into());
-    cluster.settle_for_now();
-    assert_ne!(cluster.node_of(1), node);
-}
-
-#[test]
-fn failing_task_does_not_leave_its_directory() {
-    let mut cluster = with_data(created(), DataStatus::default(), &[]);
-    let before = cluster.live_ids();
-    cluster.report_status(before[0], |status| TaskStatus {
-        state: TaskState::Starting,
-        failures: 9,
-        ..status
-    });
-    cluster.settle();
-    assert_eq!(cluster.live_ids(), before);
 }
