@@ -109,7 +109,7 @@ impl From<&model::TaskStatus> for v1::TaskStatus {
             anonymous_volumes: status.data.anonymous_volumes.iter().map(Into::into).collect(),
             anonymous_paths: status.data.anonymous_paths.clone(),
             has_only_image_files: status.data.has_only_image_files,
-            has_only_shared_binds: status.data.has_only_shared_binds,
+            local_binds: status.data.local_binds.clone(),
             serves: serving_message(&status.start.serves),
             headroom: status
                 .start
@@ -146,7 +146,7 @@ impl From<v1::TaskStatus> for model::TaskStatus {
                 anonymous_volumes: status.anonymous_volumes.into_iter().map(Into::into).collect(),
                 anonymous_paths: status.anonymous_paths,
                 has_only_image_files: status.has_only_image_files,
-                has_only_shared_binds: status.has_only_shared_binds,
+                local_binds: status.local_binds,
                 missing: status.missing_data.map(Into::into),
                 notices: status.volume_notices.iter().filter_map(v1::VolumeNotice::to_model).collect(),
             },

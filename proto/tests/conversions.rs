@@ -99,7 +99,7 @@ prop_compose! {
             anonymous_volumes: vec![AnonymousVolume { name: "0a".into(), target: "/data".into() }],
             anonymous_paths: vec!["/empty".into()],
             has_only_image_files: attempts % 2 == 0,
-            has_only_shared_binds: attempts % 5 == 0,
+            local_binds: vec!["/uploads".into()],
             missing: missing[attempts as usize % 3].clone(),
             notices: [VolumeNoticeKind::HidesVolume, VolumeNoticeKind::HidesImage, VolumeNoticeKind::LeftBehind, VolumeNoticeKind::Deleted]
                 .map(|kind| VolumeNotice { kind, target: "/data".into(), volume: "0b".into() }).into(),

@@ -125,6 +125,49 @@ fn upgrade_can_be_rolled_back_before_the_level_rises() {
 
 mod slow {
     use super::*;
+    use crate::services::wait_for_engines;
+    use crate::volume_data::deploy;
+    use swarm_model::RESCHEDULE_LEVEL;
+    use swarm_tests::docker::{Engine, IMAGE};
+
+    /// Waits until `doctor` says that the loss of their host has this effect on exactly these services.
+    fn wait_for_effect(manager: &Host, effect: &str, services: &[&str]) -> Result<()> {
+        eventually("doctor knows the effect", || {
+            let said = manager.ctl("doctor")?.stderr;
+            let note = said.lines().find(|line| line.contains(effect)).with_context(|| said.clone())?;
+            let named = ["_copied", "_logs", "_own"].into_iter().filter(|name| note.contains(name));
+            ensure!(named.eq(services.iter().copied()), "{said}");
+            Ok(())
+        })
+    }
+
+    #[test]
+    fn running_task_waits_for_its_directory_only_after_the_upgrade() {
+        scenario(Setup::hosts(2).never_retried(), |w| {
+            let [h1, h2] = [1, 2].map(|number| w.host(number));
+            let _engines = [Engine::start_on(h1, w.dir())?, Engine::start_on(h2, w.dir())?];
+            h1.start_with(&["--feature-level", &(RESCHEDULE_LEVEL - 1).to_string()])?;
+            h2.start()?;
+            h1.ctl("init")?.ok()?;
+            h2.ctl(&format!("join --token {} 10.88.0.1:2377", h1.token("worker")?))?.ok()?;
+            wait_for_engines(h1, 2)?;
+            // The hosts share this directory, so each seems to have a copy.
+            std::fs::create_dir_all(w.dir().join("copied/files"))?;
+            let services = ["own", "logs", "copied"].map(|name| {
+                format!(
+                    "{name}: {{image: {IMAGE}, command: sh -c 'touch /{name}/file; sleep 1000', stop_grace_period: 0s, \
+                     volumes: ['./{name}:/{name}']}}"
+                )
+            });
+            h1.ctl("node update --availability pause h1")?.ok()?;
+            deploy(w, &format!("services: {{{}}}", services.join(", ")))?;
+            h1.ctl("node update --availability active h1")?.ok()?;
+            wait_for_effect(h1, "started on another node", &["_copied", "_logs", "_own"])?;
+            restart_with(h1, Host::start)?;
+            wait_for_effect(h1, "their bind mounts", &["_own"])?;
+            wait_for_effect(h1, "started on another node", &["_copied", "_logs"])
+        });
+    }
 
     /// Erases the manager's log, so that it needs a snapshot from the leader.
     fn refill(w: &World, host: &Host, start: impl Fn(&Host) -> Result<()>) -> Result<()> {

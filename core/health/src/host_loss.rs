@@ -31,7 +31,7 @@ pub struct ServiceOnOneHost {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Recovery {
     WaitsForVolume,
-    WaitsForDirectory,
+    WaitsForLocalData,
     NoOtherNode,
     Rescheduled,
 }
@@ -51,7 +51,7 @@ impl HostLossFacts {
         };
         let of_services = [
             Recovery::WaitsForVolume,
-            Recovery::WaitsForDirectory,
+            Recovery::WaitsForLocalData,
             Recovery::NoOtherNode,
             Recovery::Rescheduled,
         ]
@@ -74,8 +74,8 @@ impl HostLossFacts {
             Recovery::WaitsForVolume => {
                 "take down these services until it is back or their volumes are restored"
             }
-            Recovery::WaitsForDirectory => {
-                "take down these services until it is back, because it has their bind mounts"
+            Recovery::WaitsForLocalData => {
+                "take down these services until it is back, because it has their bind mounts or anonymous volumes"
             }
             Recovery::NoOtherNode => "take down these services, which could not start on another node",
             Recovery::Rescheduled => "interrupt these services until they have started on another node",

@@ -1,4 +1,4 @@
-//! A node reports a task's anonymous volumes and missing data with these types. `swarm_spec::DataMount` defines which mounts hold data.
+//! A node reports a task's anonymous volumes, bind mounts and missing data with these types. `swarm_spec::DataMount` defines which mounts hold data.
 
 use crate::reported_text::one_line;
 use crate::{ANONYMOUS_VOLUMES_LEVEL, RESCHEDULE_LEVEL};
@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// The anonymous volumes that are recorded with one task.
-const MAX_ANONYMOUS_VOLUMES: usize = 8;
+/// The anonymous volumes that are recorded with one task, and likewise its bind mounts.
+const MAX_MOUNTS: usize = 8;
 
 /// A part of the task's status. Since `DATA_LEVEL`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,9 +29,9 @@ pub struct DataStatus {
     /// The last container has exited, and nothing was written to `anonymous_volumes`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub has_only_image_files: bool,
-    /// The last container has writable bind mounts, and all are on network file systems. Since `RESCHEDULE_LEVEL`.
-    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
-    pub has_only_shared_binds: bool,
+    /// Where the last container has bind mounts with data on the host's own disks. Since `RESCHEDULE_LEVEL`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub local_binds: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,8 +130,9 @@ impl DataStatus {
     /// Within the limits of a record of this feature level: few volumes, and texts of one short line.
     pub fn bounded(&self, level: u32) -> Self {
         let has_handover = level >= ANONYMOUS_VOLUMES_LEVEL;
-        let limit = if has_handover { MAX_ANONYMOUS_VOLUMES } else { 0 };
-        let volumes = self.anonymous_volumes.iter().take(MAX_ANONYMOUS_VOLUMES);
+        let limit = if has_handover { MAX_MOUNTS } else { 0 };
+        let binds = self.local_binds.iter().take(if level >= RESCHEDULE_LEVEL { MAX_MOUNTS } else { 0 });
+        let volumes = self.anonymous_volumes.iter().take(MAX_MOUNTS);
         Self {
             anonymous_volumes: volumes
                 .map(|volume| AnonymousVolume {
@@ -142,7 +143,7 @@ impl DataStatus {
             notices: self.notices.iter().take(limit).map(VolumeNotice::bounded).collect(),
             anonymous_paths: self.anonymous_paths.iter().take(limit).map(|path| one_line(path)).collect(),
             has_only_image_files: self.has_only_image_files && has_handover,
-            has_only_shared_binds: self.has_only_shared_binds && level >= RESCHEDULE_LEVEL,
+            local_binds: binds.map(|path| one_line(path)).collect(),
             missing: self.missing.as_ref().map(|missing| match missing {
                 MissingData::Volume(name) => MissingData::Volume(one_line(name)),
                 MissingData::Path(path) => MissingData::Path(one_line(path)),

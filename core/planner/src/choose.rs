@@ -5,7 +5,7 @@
 
 use crate::classify::MANY_FAILURES;
 use crate::load::Loads;
-use crate::local_data::{PreferredNode, preferred_node};
+use crate::local_data::{Tie, preferred_node};
 use crate::obstacle::{Blocked, Obstacle, Prospect, mismatch, unavailability};
 use crate::presence::Presence;
 use crate::slots::ServiceView;
@@ -146,16 +146,18 @@ impl<'v, 'a> Candidates<'v, 'a> {
     /// `None` if any node will do. `patience` decides about a node that is lost.
     fn with_local_data(&mut self, request: &Request<'_, 'a>) -> Result<Option<Choice<'a>>, Blocked> {
         let view = self.view;
-        let Some(PreferredNode { node, has_data, has_directory }) = preferred_node(view, request.slot) else {
+        let Some((node, tie)) = preferred_node(view, request.slot) else {
             return Ok(None);
         };
-        // A task that starts beside its predecessor gets no volumes from it.
-        let finds_data = has_directory || request.stops_first || request.replaces.is_empty();
+        let has_data = tie > Tie::EmptyVolumes;
+        let is_essential = tie == Tie::EssentialData;
+        // A task that starts beside its predecessor finds its bind mounts, but gets no volumes from it.
+        let finds_data = is_essential || request.stops_first || request.replaces.is_empty();
         if !finds_data || (!has_data && self.is_avoided(node.id)) {
             return Ok(None);
         }
         let must_stay =
-            has_directory && view.suits(node) && !Presence::of(view.state, node, view.now_ms).is_lost();
+            is_essential && view.suits(node) && !Presence::of(view.state, node, view.now_ms).is_lost();
         match self.try_node(request, node) {
             Err(obstacle) if must_stay || (has_data && obstacle.prospect() == Prospect::Soon) => {
                 Err(Blocked::by_nodes(&[(&node.hostname, obstacle)]))

@@ -106,7 +106,7 @@ pub use node_removal::{must_stay_worker, removal_losses};
 pub use obstacle::{Prospect, UnsuitableNodes, WaitCause, Waiting, mismatch, unavailability};
 pub use open_requests::{BusyTasks, OpenRequests, RequestPoll};
 use pass::Pass;
-pub use patience::would_wait_for_directory;
+pub use patience::would_wait_for_local_data;
 pub use presence::{Presence, is_status_stale, is_task_lost};
 pub use rebalance::{TaskMove, Unmovable, rebalance};
 pub use rechecks::{broken_site, has_witness};

@@ -1,57 +1,39 @@
-//! Finds the data that slots have in anonymous volumes and bind mounts. Unlike a named volume, it has no record, and a drain leaves it behind.
+//! Finds the node on which a slot has anonymous volumes or bind mounts. Unlike a named volume, they have no record, and a drain leaves
+//! them behind.
 
 use crate::slots::ServiceView;
-use alloc::string::String;
-use swarm_model::{ANONYMOUS_VOLUMES_LEVEL, Node, Service, SlotId, Task};
-use swarm_services::local_binds;
+use swarm_model::{ANONYMOUS_VOLUMES_LEVEL, Node, SlotId, Task};
+use swarm_services::LocalData;
 
-/// The data that a task has on its node, apart from named volumes.
-pub enum LocalData {
-    /// The source of a bind mount. Another node would create it empty, and nothing would fail.
-    Directory(String),
-    /// Another host may have its own copy of a bind mount, and many anonymous volumes are caches. So these must still fail over.
-    Dispensable,
-}
-
-impl LocalData {
-    /// `None` if the task has no such data, or its service does not need it. A task with named volumes follows those, as in a restore.
-    pub fn of(service: &Service, task: &Task) -> Option<Self> {
-        if service.spec.mode.is_job() || service.spec.leaves_volumes || !task.volumes.is_empty() {
-            return None;
-        }
-        let binds = local_binds(service, task);
-        if let Some(mount) = binds.iter().find(|mount| mount.bind.create_mountpoint) {
-            return Some(Self::Directory(mount.source.clone()));
-        }
-        (!binds.is_empty() || !task.status.data.written_volumes().is_empty()).then_some(Self::Dispensable)
-    }
-}
-
-#[derive(Clone, Copy)]
-pub struct PreferredNode<'a> {
-    pub node: &'a Node,
+/// What ties a slot to a node. The stronger one comes last.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Tie {
+    /// These count because nodes report a volume's first file with a delay.
+    EmptyVolumes,
     /// The slot stays even if its tasks keep failing there.
-    pub has_data: bool,
-    /// The data is a [`LocalData::Directory`], which a task finds even beside its predecessor.
-    pub has_directory: bool,
+    WrittenVolumes,
+    /// Only a drain or a change of the service takes the slot away.
+    EssentialData,
 }
 
-/// The node of the slot's last container, if it has created a directory for it, or hands its anonymous volumes over. An empty volume
-/// counts, because nodes report its first file with a delay.
-pub fn preferred_node<'a>(view: &ServiceView<'a>, slot: SlotId) -> Option<PreferredNode<'a>> {
+/// The node of the slot's last container, if it has essential data there, or hands its anonymous volumes over.
+pub fn preferred_node<'a>(view: &ServiceView<'a>, slot: SlotId) -> Option<(&'a Node, Tie)> {
     let task = view.last_started(slot).filter(|_| !view.service.spec.mode.is_job())?;
     let node = view.state.node(&task.node)?;
-    if matches!(LocalData::of(view.service, task), Some(LocalData::Directory(_))) {
-        return Some(PreferredNode { node, has_data: true, has_directory: true });
+    if matches!(LocalData::of(view.service, task), Some(LocalData::Essential(_))) {
+        return Some((node, Tie::EssentialData));
     }
     // Below that level, the cluster cannot tell data from the image's files.
-    let has_data = view.state.feature_level() >= ANONYMOUS_VOLUMES_LEVEL
+    let is_written = view.state.feature_level() >= ANONYMOUS_VOLUMES_LEVEL
         && !task.status.data.written_volumes().is_empty();
-    (node.features >= ANONYMOUS_VOLUMES_LEVEL && has_volumes(task)).then_some(PreferredNode {
-        node,
-        has_data,
-        has_directory: false,
-    })
+    let tie = if is_written { Tie::WrittenVolumes } else { Tie::EmptyVolumes };
+    (node.features >= ANONYMOUS_VOLUMES_LEVEL && has_volumes(task)).then_some((node, tie))
+}
+
+/// True if the slot would leave files behind on the task's node.
+pub fn has_files_beside(view: &ServiceView<'_>, task: &Task) -> bool {
+    preferred_node(view, task.slot_id())
+        .is_some_and(|(node, tie)| node.id == task.node && tie > Tie::EmptyVolumes)
 }
 
 /// A cluster below `ANONYMOUS_VOLUMES_LEVEL` records no paths.

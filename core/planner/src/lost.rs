@@ -3,7 +3,7 @@
 //! Its container may well run, as on a host that is only paused. So the task stays wanted until its replacement is ready, and keeps its
 //! slot if its node returns first. Only a task that must not run twice is told to stop as soon as its replacement is placed.
 
-use crate::local_data::preferred_node;
+use crate::local_data::has_files_beside;
 use crate::presence::{Presence, RECOVERY_MS};
 use crate::slots::{ServiceView, SlotView};
 use crate::volumes;
@@ -57,6 +57,5 @@ fn is_tied(view: &ServiceView<'_>, slot: &SlotView<'_>, task: &Task) -> bool {
     slot.id.node().is_some()
         || slot.tasks.iter().any(|other| other.node == task.node && may_run(other))
         || !matches!(volumes::home(view, slot.id, task.version), Ok(None))
-        || preferred_node(view, slot.id)
-            .is_some_and(|preferred| preferred.has_data && preferred.node.id == task.node)
+        || has_files_beside(view, task)
 }

@@ -1,6 +1,5 @@
 //! Decides how long the slot of a lost task waits for its node, before it gets a replacement elsewhere.
 
-use crate::local_data::LocalData;
 use crate::obstacle::{Blocked, Prospect, WaitCause};
 use crate::outage::Outages;
 use crate::slots::ServiceView;
@@ -8,6 +7,7 @@ use alloc::format;
 use alloc::string::String;
 use swarm_model::duration::exact_ms;
 use swarm_model::{Node, NodeState, RESCHEDULE_AFTER_LABEL, Service, Task, parse_reschedule_after};
+use swarm_services::LocalData;
 
 /// Long enough for a server to reboot.
 const REBOOT_MS: u64 = 5 * 60_000;
@@ -42,7 +42,7 @@ impl Patience {
             (Some(own_ms), _) => own_ms,
             (None, None) => cluster_ms,
             (None, Some(LocalData::Dispensable)) => cluster_ms.max(REBOOT_MS),
-            (None, Some(LocalData::Directory(path))) => {
+            (None, Some(LocalData::Essential(path))) => {
                 let reason = format!(
                     "waiting for {host}, which has its data in {path}; to start without it, drain {host}"
                 );
@@ -63,9 +63,9 @@ impl Patience {
     }
 }
 
-/// True if the task would get no replacement after the loss of its host, because of a bind mount.
-pub fn would_wait_for_directory(service: &Service, task: &Task) -> bool {
-    own_wait_ms(service).is_none() && matches!(LocalData::of(service, task), Some(LocalData::Directory(_)))
+/// True if the task would get no replacement after the loss of its host, because of a bind mount or an anonymous volume.
+pub fn would_wait_for_local_data(service: &Service, task: &Task) -> bool {
+    own_wait_ms(service).is_none() && matches!(LocalData::of(service, task), Some(LocalData::Essential(_)))
 }
 
 fn own_wait_ms(service: &Service) -> Option<u64> {

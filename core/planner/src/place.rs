@@ -3,7 +3,7 @@
 use crate::choose::{Candidates, Request};
 use crate::classify::{Replacement, is_replaced_server};
 use crate::load::Loads;
-use crate::local_data::preferred_node;
+use crate::local_data::has_files_beside;
 use crate::lost::is_kept;
 use crate::obstacle::Blocked;
 use crate::room::{ForTask, Room};
@@ -200,9 +200,10 @@ impl<'v, 'a> Placer<'v, 'a> {
     /// Another node for a task that keeps failing. `None` if the task is tied to its node, or tasks have kept failing on all others too.
     pub fn node_without_failures(&mut self, target: &Target<'v, 'a>, failing: &Task) -> Option<&'a Node> {
         let home = volumes::home(self.view, target.slot.id, target.version).ok()?;
-        let has_files_there = preferred_node(self.view, target.slot.id)
-            .is_some_and(|preferred| preferred.has_data && preferred.node.id == failing.node);
-        if has_files_there || target.slot.id.node().is_some() || home.is_some_and(|home| home.is_binding) {
+        if has_files_beside(self.view, failing)
+            || target.slot.id.node().is_some()
+            || home.is_some_and(|home| home.is_binding)
+        {
             return None;
         }
         self.candidates

@@ -7,6 +7,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use swarm_model::{AssignedTask, MissingData, ServiceId, is_derived_job, volume_name};
+use swarm_spec::path::from_root;
 use swarm_spec::{DataKind, Mount};
 
 /// The label of a service whose tasks may move to nodes that do not have their local volumes.
@@ -36,6 +37,8 @@ pub struct GuardedBind {
     /// True if the engine creates the path when it is missing.
     pub is_created: bool,
     pub is_writable: bool,
+    /// The path in the container. `None` unless [`Mount::may_keep_data`].
+    pub data_target: Option<String>,
 }
 
 impl GuardedMounts {
@@ -44,7 +47,13 @@ impl GuardedMounts {
         for (given, expanded) in expanded_mounts(task, host)? {
             if given.is_storage_bind() {
                 let (is_created, is_writable) = (given.bind.create_mountpoint, !given.read_only);
-                guarded.binds.push(GuardedBind { path: expanded.source, is_created, is_writable });
+                let data_target = given.may_keep_data().then(|| from_root(&given.target));
+                guarded.binds.push(GuardedBind {
+                    path: expanded.source,
+                    is_created,
+                    is_writable,
+                    data_target,
+                });
             } else {
                 guarded.volumes.extend(guarded_volume(task, &given, expanded.source));
             }

@@ -24,11 +24,16 @@ pub fn holds_database(container: &ContainerSpec, volume: &str) -> bool {
     mounts.any(|mount| is_data_directory(container, mount.target.trim_end_matches('/')))
 }
 
-fn is_data_directory(container: &ContainerSpec, target: &str) -> bool {
+pub fn is_data_directory(container: &ContainerSpec, target: &str) -> bool {
+    is_database_directory(container, target)
+        || (target == "/data" && keeps_database_in_data(&container.image))
+}
+
+/// Leaves out the `/data` of Redis, which is a cache unless somebody has given it storage.
+pub fn is_database_directory(container: &ContainerSpec, target: &str) -> bool {
     let mut configured = container.env.iter().filter_map(|entry| entry.strip_prefix("PGDATA="));
     DATA_DIRECTORIES.iter().any(|directory| is_within(target, directory))
         || configured.any(|directory| is_within(directory, target))
-        || (target == "/data" && keeps_database_in_data(&container.image))
 }
 
 fn keeps_database_in_data(image: &str) -> bool {

@@ -30,6 +30,7 @@ mod expand;
 mod file_access;
 mod first_check;
 mod health;
+mod local_data;
 mod local_image;
 mod login;
 mod manual_start;
@@ -81,6 +82,7 @@ pub use expand::{ExpandError, Position};
 pub use file_access::{FileAccess, FileOwnerError, IdMap};
 pub use first_check::{CheckCommand, FirstCheck};
 pub use health::{Health, HealthFacts};
+pub use local_data::LocalData;
 pub use local_image::{
     CompletedPull, ForcedUpdate, ImageUse, LoadedImages, LocalImage, PulledImages, engine_image_name,
     is_replaced,
@@ -109,7 +111,7 @@ pub use start_wait::StartFindings;
 pub use step_job::{StepPlace, step_job};
 pub use stop_delay::StopDelay;
 pub use stored_data::{
-    data_left_behind, has_mount_at, has_writable_data, hook_output_warnings, local_binds, moves_stop_first,
+    data_left_behind, has_mount_at, has_writable_data, hook_output_warnings, moves_stop_first,
     updates_start_first,
 };
 pub use swarm_spec::image::canonical as canonical_image;

@@ -7,30 +7,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{Service, ServiceMode, StoredSpec, Task, UpdateOrder};
 use swarm_spec::path::from_root;
-use swarm_spec::{DataKind, DataMount, Mount, ServiceSpec, TaskTemplate, hook_steps};
+use swarm_spec::{DataMount, ServiceSpec, TaskTemplate, hook_steps};
 
 /// See [`TaskTemplate::data_left_behind`].
 pub fn data_left_behind(service: &Service, task: &Task) -> Vec<DataMount> {
     let template = service.spec_of(task.version).and_then(|spec| TaskTemplate::parse(&spec.template).ok());
     template.unwrap_or_default().data_left_behind(&task.status.data.anonymous_volumes)
-}
-
-/// The task's writable bind mounts that its service still has, unless its node has found all of them on network file systems.
-pub fn local_binds(service: &Service, task: &Task) -> Vec<Mount> {
-    let Some(own) = service.spec_of(task.version).filter(|_| !task.status.data.has_only_shared_binds) else {
-        return Vec::new();
-    };
-    let mut binds = writable_binds(own);
-    if task.version != service.version {
-        let current = writable_binds(&service.spec);
-        binds.retain(|bind| current.iter().any(|other| other.source == bind.source));
-    }
-    binds
-}
-
-fn writable_binds(spec: &StoredSpec) -> Vec<Mount> {
-    let mounts = TaskTemplate::parse(&spec.template).unwrap_or_default().container.mounts;
-    mounts.into_iter().filter(|mount| mount.data_kind() == Some(DataKind::BindMount)).collect()
 }
 
 /// See [`TaskTemplate::has_writable_data`].

@@ -1,5 +1,6 @@
 //! Defines which data a task has. Whatever stops, moves or removes tasks asks here.
 
+use crate::path::from_root;
 use crate::{ContainerSpec, Mount, MountType, ServiceSpec, TaskTemplate};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -32,12 +33,15 @@ const CLUSTER_FILE_SYSTEMS: [&str; 14] = [
 /// These paths, and those below them, hold the host's interfaces and settings, or do not survive a reboot.
 const SYSTEM_PATHS: [&str; 7] =
     ["/dev", "/proc", "/sys", "/run", "/var/run", "/etc/localtime", "/etc/timezone"];
+/// By convention, a program can do without the files in a directory of such a name, or below such a path.
+const SCRATCH_NAMES: [&str; 6] = ["log", "logs", "cache", ".cache", "tmp", "node_modules"];
+const SCRATCH_PATHS: [&str; 2] = ["/var/log", "/var/cache"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DataKind {
     /// A named or external volume on one node. The task stays with it.
     LocalVolume,
-    /// Belongs to a slot on one node. The task waits only minutes for that node.
+    /// Belongs to a slot on one node. It cannot be moved.
     AnonymousVolume,
     /// A writable directory of the host. It may be local, or a share that all nodes have mounted.
     BindMount,
@@ -101,6 +105,11 @@ impl Mount {
         }
     }
 
+    /// True for a bind mount whose files may be worth a wait for their host.
+    pub fn may_keep_data(&self) -> bool {
+        self.data_kind() == Some(DataKind::BindMount) && !is_scratch(&self.target)
+    }
+
     /// True for a bind mount of ordinary files, as opposed to a device, a socket or the kernel's file systems.
     pub fn is_storage_bind(&self) -> bool {
         let is_below = |path: &&str| is_within(&self.source, path);
@@ -115,6 +124,13 @@ impl Mount {
 pub fn is_shared_file_system(kind: &str) -> bool {
     let name = kind.strip_prefix("fuse.").unwrap_or(kind);
     NETWORK_FILE_SYSTEMS.contains(&name) || CLUSTER_FILE_SYSTEMS.contains(&name)
+}
+
+/// True if this path in a container is for logs, caches or temporary files.
+pub fn is_scratch(target: &str) -> bool {
+    let path = from_root(target);
+    SCRATCH_PATHS.iter().any(|directory| is_within(&path, directory))
+        || path.rsplit('/').next().is_some_and(|name| SCRATCH_NAMES.contains(&name))
 }
 
 /// True if `path` is `directory`, or lies below it.
@@ -189,6 +205,12 @@ mod tests {
     fn fuse_is_shared_only_if_its_program_is() {
         let kinds = ["nfs4", "fuse.glusterfs", "virtiofs", "fuse.mergerfs", "ext4"];
         assert_eq!(kinds.map(is_shared_file_system), [true, true, true, false, false]);
+    }
+
+    #[test]
+    fn scratch_directory_is_known_by_its_last_name_or_its_parent() {
+        let paths = ["/var/log/nginx", "/app/logs/", "/tmp", "/tmp/loki", "/kafka-logs", "/var/logbook"];
+        assert_eq!(paths.map(is_scratch), [true, true, true, false, false, false]);
     }
 
     #[test]

@@ -3778,13 +3778,16 @@ pub struct FindPaths {
     #[prost(string, repeated, tag = "1")]
     pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// A path that the node cannot examine is in neither list.
+/// A path that the node cannot examine is in no list.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FoundPaths {
     #[prost(string, repeated, tag = "1")]
     pub present: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "2")]
     pub absent: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the present ones that are directories with files; since feature level 13
+    #[prost(string, repeated, tag = "3")]
+    pub with_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Reads the output of a task's container. Answered with `log_piece`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4423,9 +4426,9 @@ pub struct TaskStatus {
     /// only while a service behind this site is updated
     #[prost(message, optional, tag = "22")]
     pub recheck: ::core::option::Option<Recheck>,
-    /// the last container has writable bind mounts, and all are on network file systems
-    #[prost(bool, tag = "23")]
-    pub has_only_shared_binds: bool,
+    /// where the last container has bind mounts with data on the host's own disks
+    #[prost(string, repeated, tag = "23")]
+    pub local_binds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// the task waits for it; since feature level 11
     #[prost(oneof = "task_status::MissingData", tags = "13, 14")]
     pub missing_data: ::core::option::Option<task_status::MissingData>,

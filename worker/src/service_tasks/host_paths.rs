@@ -1,6 +1,6 @@
 //! Tells a client which paths a bind mount would find on this node.
 
-use super::data::probe::exists_in;
+use super::data::probe::{FoundPath, look_at_path};
 use crate::context::WorkerContext;
 use std::path::{Path, PathBuf};
 use swarm_proto::v1;
@@ -13,7 +13,7 @@ pub(crate) async fn find_paths(
 ) -> Result<v1::FoundPaths, Status> {
     // The cluster gets no bind mounts here, so it learns nothing about this host's files.
     if !host.task_board.allows_host_access() {
-        return Ok(v1::FoundPaths { present: Vec::new(), absent: request.paths });
+        return Ok(v1::FoundPaths { absent: request.paths, ..Default::default() });
     }
     let of_engine =
         host.task_board.engine_client().and_then(|docker| docker.engine_path(Path::new("/")).ok());
@@ -24,9 +24,13 @@ pub(crate) async fn find_paths(
 fn look_for(root: &Path, paths: Vec<String>) -> v1::FoundPaths {
     let mut found = v1::FoundPaths::default();
     for path in paths {
-        match exists_in(root, &path) {
-            Some(true) => found.present.push(path),
-            Some(false) => found.absent.push(path),
+        match look_at_path(root, &path) {
+            Some(FoundPath::Missing) => found.absent.push(path),
+            Some(FoundPath::File | FoundPath::EmptyDirectory) => found.present.push(path),
+            Some(FoundPath::WithFiles { .. }) => {
+                found.with_files.push(path.clone());
+                found.present.push(path);
+            }
             None => {}
         }
     }

@@ -25,18 +25,27 @@ fn created() -> Option<Value> {
     Some(json!({ "CreateMountpoint": true }))
 }
 
+fn bound() -> DataStatus {
+    DataStatus { local_binds: vec!["/data".into()], ..DataStatus::default() }
+}
+
+fn written(target: &str) -> DataStatus {
+    let volume = AnonymousVolume { name: "0a".into(), target: target.into() };
+    DataStatus { anonymous_volumes: vec![volume], ..DataStatus::default() }
+}
+
 fn use_next_image(spec: &mut StoredSpec) {
     spec.template = spec.template.replace("v1", "v2").into();
 }
 
 #[test]
 fn data_decides_how_long_a_task_waits_for_its_host() {
-    let shared = DataStatus { has_only_shared_binds: true, ..DataStatus::default() };
     for (mut cluster, wait_ms) in [
-        (with_data(created(), shared, &[]), 0),
-        (with_data(created(), DataStatus::default(), &[("swarm.leave-volumes", "true")]), 0),
-        (with_data(created(), DataStatus::default(), &[(RESCHEDULE_AFTER_LABEL, "1m")]), 60_000),
-        (with_data(Some(json!({})), DataStatus::default(), &[]), 300_000),
+        (with_data(created(), DataStatus::default(), &[]), 0),
+        (with_data(None, written("/var/cache/nginx"), &[]), 0),
+        (with_data(created(), bound(), &[("swarm.leave-volumes", "true")]), 0),
+        (with_data(created(), bound(), &[(RESCHEDULE_AFTER_LABEL, "1m")]), 60_000),
+        (with_data(Some(json!({})), bound(), &[]), 300_000),
         (with_data(None, anonymous::with_files(), &[]), 300_000),
     ] {
         cluster.lose(cluster.node_of(1));
@@ -49,10 +58,10 @@ fn data_decides_how_long_a_task_waits_for_its_host() {
 
 #[test]
 fn task_stays_with_its_directory_until_the_node_is_drained() {
-    let mut cluster = with_data(created(), DataStatus::default(), &[]);
+    let mut cluster = with_data(created(), bound(), &[]);
     let before = cluster.live_ids();
     let node = cluster.node_of(1);
-    assert!(crate::would_wait_for_directory(&cluster.service(1), &cluster.live(1)[0]));
+    assert!(crate::would_wait_for_local_data(&cluster.service(1), &cluster.live(1)[0]));
     cluster.lose(node);
     cluster.wait(7 * 86_400_000);
     assert_eq!(cluster.live_ids(), before);
@@ -62,6 +71,33 @@ fn task_stays_with_its_directory_until_the_node_is_drained() {
     cluster.set_availability(node, Availability::Drain);
     cluster.settle();
     assert_ne!(cluster.node_of(1), node);
+}
+
+#[test]
+fn database_in_an_anonymous_volume_waits_until_it_gets_other_storage() {
+    let mut cluster = with_data(None, written("/var/lib/mysql"), &[]);
+    let before = cluster.live_ids();
+    let node = cluster.node_of(1);
+    cluster.lose(node);
+    cluster.wait(86_400_000);
+    assert_eq!(cluster.live_ids(), before);
+    let mounts = r#""Mounts":[{"Type":"bind","Source":"/mnt/share","Target":"/var/lib/mysql/"}]"#;
+    cluster.update(1, |spec| spec.template = spec.template.replace(r#""Mounts":[]"#, mounts).into());
+    cluster.settle_for_now();
+    assert_ne!(cluster.node_of(1), node);
+}
+
+#[test]
+fn database_waits_although_other_nodes_would_not_create_its_directory() {
+    let mut cluster = with_data(Some(json!({})), bound(), &[]);
+    cluster.update(1, |spec| spec.template = spec.template.replace("/data", "/data/db").into());
+    cluster.settle();
+    let data = DataStatus { local_binds: vec!["/data/db".into()], ..DataStatus::default() };
+    let before = cluster.live_ids();
+    cluster.report_status(before[0], |status| TaskStatus { data, container: "d".into(), ..status });
+    cluster.lose(cluster.node_of(1));
+    cluster.wait(86_400_000);
+    assert_eq!(cluster.live_ids(), before);
 }
 
 #[test]
@@ -82,7 +118,7 @@ fn task_with_data_outlasts_a_reboot_that_stops_its_engine_first() {
 
 #[test]
 fn update_waits_for_the_host_with_the_directory_of_its_predecessor() {
-    let mut cluster = with_data(created(), DataStatus::default(), &[]);
+    let mut cluster = with_data(created(), bound(), &[]);
     let old = cluster.live_ids();
     let node = cluster.node_of(1);
     cluster.update(1, use_next_image);
@@ -95,7 +131,7 @@ fn update_waits_for_the_host_with_the_directory_of_its_predecessor() {
 
 #[test]
 fn update_during_a_hiccup_does_not_leave_the_directory() {
-    let mut cluster = with_data(created(), DataStatus::default(), &[]);
+    let mut cluster = with_data(created(), bound(), &[]);
     let node = cluster.node_of(1);
     cluster.miss(node);
     cluster.update(1, use_next_image);
@@ -108,7 +144,7 @@ fn update_during_a_hiccup_does_not_leave_the_directory() {
 #[test]
 fn update_of_either_order_skips_a_paused_node_with_the_directory() {
     for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
-        let mut cluster = with_data(created(), DataStatus::default(), &[]);
+        let mut cluster = with_data(created(), bound(), &[]);
         let before = cluster.live_ids();
         cluster.set_availability(cluster.node_of(1), Availability::Pause);
         cluster.update(1, |spec| {
@@ -122,7 +158,7 @@ fn update_of_either_order_skips_a_paused_node_with_the_directory() {
 
 #[test]
 fn version_without_the_directory_does_not_wait_for_it() {
-    let mut cluster = with_data(created(), DataStatus::default(), &[]);
+    let mut cluster = with_data(created(), bound(), &[]);
     let node = cluster.node_of(1);
     cluster.lose(node);
     cluster.update(1, |spec| spec.template = spec.template.replace("/srv", "/mnt/share").into());
@@ -132,7 +168,7 @@ fn version_without_the_directory_does_not_wait_for_it() {
 
 #[test]
 fn failing_task_does_not_leave_its_directory() {
-    let mut cluster = with_data(created(), DataStatus::default(), &[]);
+    let mut cluster = with_data(created(), bound(), &[]);
     let before = cluster.live_ids();
     cluster.report_status(before[0], |status| TaskStatus {
         state: TaskState::Starting,

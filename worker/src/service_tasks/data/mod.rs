@@ -2,6 +2,7 @@
 //! it when its slot leaves the node. `swarm_services::SeenData` decides; this module looks at the disk.
 
 mod anonymous;
+mod binds;
 pub(super) mod probe;
 mod removal;
 mod watch;

@@ -1,6 +1,6 @@
 //! Looks at volumes and host paths as the engine sees them.
 
-use rustix::fs::{Mode, OFlags, ResolveFlags, fstat, openat, openat2};
+use rustix::fs::{Dir, FileType, Mode, OFlags, ResolveFlags, fstat, openat, openat2};
 use rustix::io::Errno;
 use std::fs::{self, File};
 use std::io;
@@ -11,7 +11,7 @@ use std::time::UNIX_EPOCH;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
 use swarm_netns::file_system_type;
-use swarm_services::{DirectoryId, FoundVolume};
+use swarm_services::{DirectoryId, FoundVolume, is_shared_file_system};
 use tokio::task::spawn_blocking;
 
 pub(super) async fn volume(docker: &DockerClient, name: &str) -> Result<FoundVolume, DockerError> {
@@ -43,20 +43,44 @@ pub(super) async fn path_exists(docker: &DockerClient, path: &str) -> Option<boo
     spawn_blocking(move || exists_in(&root, &path)).await.ok()?
 }
 
-/// The type of the file system that holds the path. It waits like [`path_exists`].
-pub(super) async fn file_system(docker: &DockerClient, path: &str) -> Option<String> {
-    let root = docker.engine_path(Path::new("/")).ok()?;
-    let path = path.to_owned();
-    spawn_blocking(move || file_system_in(&root, &path)).await.ok()?
+/// What a node has at the source of a bind mount.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FoundPath {
+    Missing,
+    File,
+    EmptyDirectory,
+    WithFiles { is_shared: bool },
 }
 
-/// `root`: `/proc/PID/root`, or `/` for this process.
-fn file_system_in(root: &Path, path: &str) -> Option<String> {
-    let device = fstat(open_in(&File::open(root).ok()?, path).ok()?).ok()?.st_dev;
-    file_system_type(root.parent().unwrap_or(Path::new("/proc/self")), device)
+/// `root`: `/proc/PID/root`, or `/` for this process. `None` if this daemon cannot tell. Blocks while a network file system hangs.
+pub(crate) fn look_at_path(root: &Path, path: &str) -> Option<FoundPath> {
+    let opened = match open_in(&File::open(root).ok()?, path) {
+        Ok(opened) => opened,
+        Err(e) => return (e == Errno::NOENT).then_some(FoundPath::Missing),
+    };
+    let stat = fstat(&opened).ok()?;
+    if !FileType::from_raw_mode(stat.st_mode).is_dir() {
+        return Some(FoundPath::File);
+    }
+    if is_empty(&opened) == Ok(true) {
+        return Some(FoundPath::EmptyDirectory);
+    }
+    // The subvolumes of btrfs have devices that are not in the table.
+    let kind = file_system_type(root.parent().unwrap_or(Path::new("/proc/self")), stat.st_dev);
+    Some(FoundPath::WithFiles { is_shared: kind.is_some_and(|kind| is_shared_file_system(&kind)) })
 }
 
-pub(crate) fn exists_in(root: &Path, path: &str) -> Option<bool> {
+fn is_empty(directory: &OwnedFd) -> Result<bool, Errno> {
+    let entries = Dir::new(openat(directory, ".", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())?)?;
+    for entry in entries {
+        if !matches!(entry?.file_name().to_bytes(), b"." | b"..") {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn exists_in(root: &Path, path: &str) -> Option<bool> {
     match open_in(&File::open(root).ok()?, path) {
         Ok(_) => Some(true),
         Err(Errno::NOENT) => Some(false),
@@ -87,9 +111,13 @@ mod tests {
     }
 
     #[test]
-    fn file_system_is_found_in_the_table_of_the_roots_process() {
-        for root in ["/", "/proc/self/root"] {
-            assert_eq!(file_system_in(Path::new(root), "/proc/sys").as_deref(), Some("proc"));
-        }
+    fn path_is_told_apart_by_what_it_holds() {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir_all(root.path().join("srv/empty")).unwrap();
+        fs::write(root.path().join("srv/file"), "").unwrap();
+        let found =
+            ["/none", "/srv/file", "/srv/empty", "/srv"].map(|path| look_at_path(root.path(), path).unwrap());
+        let local = FoundPath::WithFiles { is_shared: false };
+        assert_eq!(found, [FoundPath::Missing, FoundPath::File, FoundPath::EmptyDirectory, local]);
     }
 }

@@ -1,31 +1,31 @@
-//! Notes the data that a task's container has. No event says that a volume has got its first file, so empty ones are polled.
+//! Notes the data that a task's container has. No event says that a volume or a directory has got its first file, so empty ones are polled.
 
 use super::anonymous::{find_notices, has_only_image_files};
+use super::binds::BindWatch;
 use super::probe;
 use crate::context::WorkerContext;
 use crate::service_tasks::start::this_host;
+use std::path::Path;
 use std::time::Duration;
 use swarm_engine::api::ContainerDetails;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
 use swarm_model::{AnonymousVolume, AssignedTask, DataStatus};
-use swarm_services::{FoundVolume, GuardedBind, GuardedMounts, is_shared_file_system};
-use tokio::time::timeout;
+use swarm_services::{FoundVolume, GuardedMounts};
 
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-/// A share that hangs must not keep the runner from stopping its container.
-const PATH_DEADLINE: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(in crate::service_tasks) struct DataWatch {
     container: String,
     /// The volumes that have had no files so far.
     empty: Vec<Watched>,
+    binds: Vec<BindWatch>,
     found: DataStatus,
     /// The container had exited at the last observation.
     has_exited: bool,
-    /// `None` if no volume can get its first file.
+    /// `None` if no mount can get its first file.
     pause: Option<Duration>,
 }
 
@@ -61,13 +61,18 @@ impl DataWatch {
             let found = DataStatus {
                 notices: find_notices(host, docker, task, &anonymous).await,
                 anonymous_paths: anonymous.iter().map(|volume| volume.target.clone()).collect(),
-                has_only_shared_binds: has_only_shared_binds(docker, &mounts.binds).await,
                 ..DataStatus::default()
             };
             let empty = named.chain(anonymous.into_iter().map(Watched::Anonymous)).collect();
-            *self = Self { container: container.id.clone(), empty, found, ..Self::default() };
-            note_binds(host, docker, task, &mounts.binds).await;
+            let root = docker.engine_path(Path::new("/")).ok();
+            let binds = mounts
+                .binds
+                .into_iter()
+                .filter_map(|bind| Some(BindWatch::new(bind, root.clone()?)))
+                .collect();
+            *self = Self { container: container.id.clone(), empty, binds, found, ..Self::default() };
         }
+        self.observe_binds(host, task).await;
         for volume in std::mem::take(&mut self.empty) {
             // An error of the engine must not keep the runner from its next step.
             if self.is_still_empty(host, docker, &volume).await.unwrap_or(true) {
@@ -75,7 +80,8 @@ impl DataWatch {
             }
         }
         let longer = self.pause.map_or(FIRST_PAUSE, |pause| (pause * 2).min(LONGEST_PAUSE));
-        self.pause = (container.state.running && !self.empty.is_empty()).then_some(longer);
+        let may_change = !self.empty.is_empty() || !self.binds.iter().all(BindWatch::is_settled);
+        self.pause = (container.state.running && may_change).then_some(longer);
         self.found.anonymous_paths.sort();
         self.found.anonymous_volumes.sort_by(|a, b| a.target.cmp(&b.target));
         // Listing a whole `node_modules` is too costly to repeat while the container runs.
@@ -86,6 +92,16 @@ impl DataWatch {
             self.has_exited = has_exited;
         }
         self.found.clone()
+    }
+
+    async fn observe_binds(&mut self, host: &WorkerContext, task: &AssignedTask) {
+        for watch in &mut self.binds {
+            if watch.look().await {
+                host.task_board.seen_data.change(|seen| seen.note_bind(task, &watch.bind));
+            }
+        }
+        let recorded = &task.status.data.local_binds;
+        self.found.local_binds = self.binds.iter().filter_map(|watch| watch.local_target(recorded)).collect();
     }
 
     async fn is_still_empty(
@@ -114,23 +130,4 @@ fn anonymous_volumes(container: &ContainerDetails) -> Vec<AnonymousVolume> {
     mounts
         .map(|mount| AnonymousVolume { name: mount.name.clone(), target: mount.destination.clone() })
         .collect()
-}
-
-async fn has_only_shared_binds(docker: &DockerClient, binds: &[GuardedBind]) -> bool {
-    let writable = Vec::from_iter(binds.iter().filter(|bind| bind.is_writable));
-    for bind in &writable {
-        let kind = timeout(PATH_DEADLINE, probe::file_system(docker, &bind.path)).await;
-        if !kind.ok().flatten().is_some_and(|kind| is_shared_file_system(&kind)) {
-            return false;
-        }
-    }
-    !writable.is_empty()
-}
-
-async fn note_binds(host: &WorkerContext, docker: &DockerClient, task: &AssignedTask, binds: &[GuardedBind]) {
-    for bind in binds {
-        if timeout(PATH_DEADLINE, probe::path_exists(docker, &bind.path)).await == Ok(Some(true)) {
-            host.task_board.seen_data.change(|seen| seen.note_bind(task, bind));
-        }
-    }
 }
