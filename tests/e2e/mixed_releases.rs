@@ -141,6 +141,14 @@ mod slow {
         })
     }
 
+    /// A Compose service that writes a file to the bind mount of its name.
+    fn writing_service(name: &str) -> String {
+        format!(
+            "{name}: {{image: {IMAGE}, command: sh -c 'touch /{name}/file; sleep 1000', stop_grace_period: 0s, \
+             volumes: ['./{name}:/{name}']}}"
+        )
+    }
+
     #[test]
     fn running_task_waits_for_its_directory_only_after_the_upgrade() {
         scenario(Setup::hosts(2).never_retried(), |w| {
@@ -153,12 +161,7 @@ mod slow {
             wait_for_engines(h1, 2)?;
             // The hosts share this directory, so each seems to have a copy.
             std::fs::create_dir_all(w.dir().join("copied/files"))?;
-            let services = ["own", "logs", "copied"].map(|name| {
-                format!(
-                    "{name}: {{image: {IMAGE}, command: sh -c 'touch /{name}/file; sleep 1000', stop_grace_period: 0s, \
-                     volumes: ['./{name}:/{name}']}}"
-                )
-            });
+            let services = ["own", "logs", "copied"].map(writing_service);
             h1.ctl("node update --availability pause h1")?.ok()?;
             deploy(w, &format!("services: {{{}}}", services.join(", ")))?;
             h1.ctl("node update --availability active h1")?.ok()?;

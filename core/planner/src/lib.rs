@@ -18,8 +18,8 @@
 //! A scheduled job has `runs` instead of rollouts. `rebalance` chooses tasks for `replace` to move. `certificates` decides when to
 //! order the certificates of sites, and `image_cleanup` when to remove unused images. `release` has `swarm_release` decide for the leader.
 //! `presence` says whether a node is there, and `grace` probes its host. `absent` decides whether a task may start or stop while a node
-//! is away, with the help of `callers` and `admission`. `lost` decides when the tasks of a lost node are replaced and stopped, and
-//! `outage` whether the leader may be the one that was cut off.
+//! is away, with the help of `callers` and `admission`. `patience` decides when the tasks of a lost node are replaced, `lost` when they
+//! stop, and `outage` whether the leader may be the one that was cut off.
 //! `open_requests` decides when a stopping task has finished its requests. `backups` schedules backups, and plans restores.
 //!
 //! The crate is `no_std`, so it has no I/O, clocks or randomness.

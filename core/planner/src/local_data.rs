@@ -5,7 +5,7 @@ use crate::slots::ServiceView;
 use swarm_model::{ANONYMOUS_VOLUMES_LEVEL, Node, SlotId, Task};
 use swarm_services::LocalData;
 
-/// What ties a slot to a node. The stronger one comes last.
+/// The reason for which a slot prefers a node. Later variants take precedence.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tie {
     /// These count because nodes report a volume's first file with a delay.

@@ -1,7 +1,7 @@
 //! Judges the data that a task has in bind mounts and anonymous volumes. It goes by what the node has found, so a task whose node is
 //! too old to look fails over at once.
 
-use crate::databases::{is_data_directory, is_database_directory};
+use crate::databases::{is_data_directory, is_data_directory_by_path};
 use alloc::string::String;
 use swarm_model::{AnonymousVolume, Service, StoredSpec, Task};
 use swarm_spec::path::from_root;
@@ -47,7 +47,7 @@ impl LocalData {
         if is_scratch(target) || is_covered || current.renewal() > own.renewal() {
             return None;
         }
-        Some(if is_database_directory(own, target) {
+        Some(if is_data_directory_by_path(own, target) {
             Self::Essential(target.clone())
         } else {
             Self::Dispensable

@@ -17,22 +17,21 @@ pub(super) struct BindWatch {
     /// A look that has missed its deadline. It keeps its thread, so no other one begins.
     late: Option<JoinHandle<Option<FoundPath>>>,
     found: Option<FoundPath>,
-    is_settled: bool,
 }
 
 impl BindWatch {
     pub(super) fn new(bind: GuardedBind, root: PathBuf) -> Self {
-        Self { bind, root, late: None, found: None, is_settled: false }
+        Self { bind, root, late: None, found: None }
     }
 
     /// True if another look would find nothing new.
     pub(super) fn is_settled(&self) -> bool {
-        self.is_settled
+        self.found.is_some_and(|found| found != FoundPath::EmptyDirectory || self.bind.data_target.is_none())
     }
 
     /// Returns true if it has found the path for the first time.
     pub(super) async fn look(&mut self) -> bool {
-        if self.is_settled || self.late.as_ref().is_some_and(|late| !late.is_finished()) {
+        if self.is_settled() || self.late.as_ref().is_some_and(|late| !late.is_finished()) {
             return false;
         }
         let mut looking = self.late.take().unwrap_or_else(|| self.begin());
@@ -43,7 +42,6 @@ impl BindWatch {
         let Some(found) = result.ok().flatten().filter(|found| *found != FoundPath::Missing) else {
             return false;
         };
-        self.is_settled = found != FoundPath::EmptyDirectory || self.bind.data_target.is_none();
         self.found.replace(found).is_none()
     }
 

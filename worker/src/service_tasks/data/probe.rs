@@ -43,7 +43,7 @@ pub(super) async fn path_exists(docker: &DockerClient, path: &str) -> Option<boo
     spawn_blocking(move || exists_in(&root, &path)).await.ok()?
 }
 
-/// What a node has at the source of a bind mount.
+/// The result of looking up the source of a bind mount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FoundPath {
     Missing,
