@@ -109,7 +109,8 @@ impl From<&model::TaskStatus> for v1::TaskStatus {
             anonymous_volumes: status.data.anonymous_volumes.iter().map(Into::into).collect(),
             anonymous_paths: status.data.anonymous_paths.clone(),
             has_only_image_files: status.data.has_only_image_files,
-            local_binds: status.data.local_binds.clone(),
+            local_binds: status.data.local_binds.iter().map(Into::into).collect(),
+            unchanged_paths: status.data.unchanged_paths.clone(),
             serves: serving_message(&status.start.serves),
             headroom: status
                 .start
@@ -146,7 +147,8 @@ impl From<v1::TaskStatus> for model::TaskStatus {
                 anonymous_volumes: status.anonymous_volumes.into_iter().map(Into::into).collect(),
                 anonymous_paths: status.anonymous_paths,
                 has_only_image_files: status.has_only_image_files,
-                local_binds: status.local_binds,
+                local_binds: status.local_binds.into_iter().map(Into::into).collect(),
+                unchanged_paths: status.unchanged_paths,
                 missing: status.missing_data.map(Into::into),
                 notices: status.volume_notices.iter().filter_map(v1::VolumeNotice::to_model).collect(),
             },
@@ -183,6 +185,18 @@ impl From<&model::AnonymousVolume> for v1::AnonymousVolume {
 impl From<v1::AnonymousVolume> for model::AnonymousVolume {
     fn from(v1::AnonymousVolume { name, target }: v1::AnonymousVolume) -> Self {
         Self { name, target }
+    }
+}
+
+impl From<&model::LocalBind> for v1::LocalBind {
+    fn from(bind: &model::LocalBind) -> Self {
+        Self { target: bind.target.clone(), fingerprint: bind.fingerprint }
+    }
+}
+
+impl From<v1::LocalBind> for model::LocalBind {
+    fn from(v1::LocalBind { target, fingerprint }: v1::LocalBind) -> Self {
+        Self { target, fingerprint }
     }
 }
 

@@ -99,7 +99,8 @@ prop_compose! {
             anonymous_volumes: vec![AnonymousVolume { name: "0a".into(), target: "/data".into() }],
             anonymous_paths: vec!["/empty".into()],
             has_only_image_files: attempts % 2 == 0,
-            local_binds: vec!["/uploads".into()],
+            local_binds: [None, Some(0)].map(|fingerprint| swarm_model::LocalBind { target: "/uploads".into(), fingerprint }).into(),
+            unchanged_paths: vec!["/data".into()],
             missing: missing[attempts as usize % 3].clone(),
             notices: [VolumeNoticeKind::HidesVolume, VolumeNoticeKind::HidesImage, VolumeNoticeKind::LeftBehind, VolumeNoticeKind::Deleted]
                 .map(|kind| VolumeNotice { kind, target: "/data".into(), volume: "0b".into() }).into(),

@@ -2,6 +2,7 @@
 
 mod slow {
     use crate::services::{all_run, container_of, form, swarm, wait_for_engines};
+    use crate::volume_data::deploy;
     use anyhow::{Result, ensure};
     use std::time::Duration;
     use swarm_tests::docker::{Engine, IMAGE};
@@ -40,6 +41,40 @@ mod slow {
             let tasks = all_run(manager, "web", 1)?;
             ensure!(tasks[0].contains(&paused.name), "{tasks:?}");
             ensure!(container_of(paused, "web", "")? == container, "the container was replaced");
+            Ok(())
+        });
+    }
+
+    /// A Compose service whose deploy lasts until its node has looked at the files in `mount`.
+    fn service_with(name: &str, mount: &str, script: &str) -> String {
+        format!(
+            "{name}: {{image: {IMAGE}, command: sh -c '{script}; sleep 1000', stop_grace_period: 0s, volumes: ['{mount}'], \
+             deploy: {{update_config: {{monitor: 12s}}}}}}"
+        )
+    }
+
+    #[test]
+    fn only_a_task_with_files_of_its_own_waits_for_a_dead_host() {
+        scenario(Setup::hosts(2), |w| {
+            let _engines = form(w, 2)?;
+            let [manager, dead] = [1, 2].map(|number| w.host(number));
+            let services = [
+                service_with("copied", "./copied:/www", "touch /www/index"),
+                service_with("edited", "./edited:/www", "echo one >/www/index"),
+                service_with("seeded", "/bin", "true"),
+                service_with("written", "/bin", "touch /bin/upload"),
+            ];
+            manager.ctl("node update --availability pause h1")?.ok()?;
+            deploy(w, &format!("services: {{{}}}", services.join(", ")))?;
+            manager.ctl("node update --availability active h1")?.ok()?;
+            dead.fail()?;
+            // The hosts share their files, so this is the only way to give the manager others.
+            std::fs::write(w.dir().join("edited/index"), "two")?;
+            container_of(manager, "shop_copied", "")?;
+            container_of(manager, "shop_seeded", "")?;
+            let tasks = manager.ctl("stack ps --no-trunc shop")?.ok()?;
+            ensure!(tasks.contains("/edited; to start without it, drain h2"), "{tasks}");
+            ensure!(tasks.matches("waiting up to 5m for h2").count() == 1, "{tasks}");
             Ok(())
         });
     }

@@ -135,7 +135,7 @@ mod slow {
         eventually("doctor knows the effect", || {
             let said = manager.ctl("doctor")?.stderr;
             let note = said.lines().find(|line| line.contains(effect)).with_context(|| said.clone())?;
-            let named = ["_copied", "_logs", "_own"].into_iter().filter(|name| note.contains(name));
+            let named = ["_logs", "_own"].into_iter().filter(|name| note.contains(name));
             ensure!(named.eq(services.iter().copied()), "{said}");
             Ok(())
         })
@@ -159,16 +159,14 @@ mod slow {
             h1.ctl("init")?.ok()?;
             h2.ctl(&format!("join --token {} 10.88.0.1:2377", h1.token("worker")?))?.ok()?;
             wait_for_engines(h1, 2)?;
-            // The hosts share this directory, so each seems to have a copy.
-            std::fs::create_dir_all(w.dir().join("copied/files"))?;
-            let services = ["own", "logs", "copied"].map(writing_service);
+            let services = ["own", "logs"].map(writing_service);
             h1.ctl("node update --availability pause h1")?.ok()?;
             deploy(w, &format!("services: {{{}}}", services.join(", ")))?;
             h1.ctl("node update --availability active h1")?.ok()?;
-            wait_for_effect(h1, "started on another node", &["_copied", "_logs", "_own"])?;
+            wait_for_effect(h1, "started on another node", &["_logs", "_own"])?;
             restart_with(h1, Host::start)?;
             wait_for_effect(h1, "their bind mounts", &["_own"])?;
-            wait_for_effect(h1, "started on another node", &["_copied", "_logs"])
+            wait_for_effect(h1, "started on another node", &["_logs"])
         });
     }
 

@@ -239,7 +239,7 @@ pub use task::{
     AssignedTask, AttemptEnd, FailedAttempt, FailureReason, HAND_OVER_WAIT, NO_IMAGE, SHORT_HAND_OVER_WAIT,
     Task, TaskState, TaskStatus,
 };
-pub use task_data::{AnonymousVolume, DataStatus, MissingData, VolumeNotice, VolumeNoticeKind};
+pub use task_data::{AnonymousVolume, DataStatus, LocalBind, MissingData, VolumeNotice, VolumeNoticeKind};
 pub use task_start::{
     Headroom, HttpsSite, REGRESSION_CHECK_LABEL, Recheck, Serving, SiteFailure, StartStatus,
 };

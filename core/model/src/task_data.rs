@@ -29,9 +29,22 @@ pub struct DataStatus {
     /// The last container has exited, and nothing was written to `anonymous_volumes`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub has_only_image_files: bool,
-    /// Where the last container has bind mounts with data on the host's own disks. Since `RESCHEDULE_LEVEL`.
+    /// Since `RESCHEDULE_LEVEL`, like the field below.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub local_binds: Vec<String>,
+    pub local_binds: Vec<LocalBind>,
+    /// Where `anonymous_volumes` had only the image's files at the last look. The container may have written since.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unchanged_paths: Vec<String>,
+}
+
+/// A bind mount of the last container that has data on the host's own disks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LocalBind {
+    /// The path in the container.
+    pub target: String,
+    /// Equal for a directory with the same files. `None` if no copy could stand in for them, for example while they keep changing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -127,11 +140,19 @@ impl DataStatus {
         !self.notices.is_empty() || !self.anonymous_paths.is_empty() || self.has_only_image_files
     }
 
+    /// True if it uses a field of `RESCHEDULE_LEVEL`.
+    pub fn has_reschedule_fields(&self) -> bool {
+        !self.local_binds.is_empty() || !self.unchanged_paths.is_empty()
+    }
+
     /// Within the limits of a record of this feature level: few volumes, and texts of one short line.
     pub fn bounded(&self, level: u32) -> Self {
         let has_handover = level >= ANONYMOUS_VOLUMES_LEVEL;
         let limit = if has_handover { MAX_MOUNTS } else { 0 };
-        let binds = self.local_binds.iter().take(if level >= RESCHEDULE_LEVEL { MAX_MOUNTS } else { 0 });
+        let reschedule_limit = if level >= RESCHEDULE_LEVEL { MAX_MOUNTS } else { 0 };
+        // Copies of some mounts would not prove that another node has all of the files.
+        let has_all_binds = self.local_binds.len() <= MAX_MOUNTS;
+        let binds = self.local_binds.iter().take(reschedule_limit);
         let volumes = self.anonymous_volumes.iter().take(MAX_MOUNTS);
         Self {
             anonymous_volumes: volumes
@@ -143,7 +164,18 @@ impl DataStatus {
             notices: self.notices.iter().take(limit).map(VolumeNotice::bounded).collect(),
             anonymous_paths: self.anonymous_paths.iter().take(limit).map(|path| one_line(path)).collect(),
             has_only_image_files: self.has_only_image_files && has_handover,
-            local_binds: binds.map(|path| one_line(path)).collect(),
+            local_binds: binds
+                .map(|bind| LocalBind {
+                    target: one_line(&bind.target),
+                    fingerprint: bind.fingerprint.filter(|_| has_all_binds),
+                })
+                .collect(),
+            unchanged_paths: self
+                .unchanged_paths
+                .iter()
+                .take(reschedule_limit)
+                .map(|path| one_line(path))
+                .collect(),
             missing: self.missing.as_ref().map(|missing| match missing {
                 MissingData::Volume(name) => MissingData::Volume(one_line(name)),
                 MissingData::Path(path) => MissingData::Path(one_line(path)),

@@ -4,6 +4,7 @@
 //! from starting.
 
 use crate::classify::MANY_FAILURES;
+use crate::copies::Copies;
 use crate::load::Loads;
 use crate::local_data::{Tie, preferred_node};
 use crate::obstacle::{Blocked, Obstacle, Prospect, mismatch, unavailability};
@@ -77,6 +78,7 @@ pub struct Candidates<'v, 'a> {
     leaving: BTreeMap<NodeId, u32>,
     failing: BTreeSet<NodeId>,
     needs_data_path: bool,
+    copies: Option<&'v Copies>,
     /// Made when a version first needs a node. From then on, only the nodes that this plan changes are examined again.
     rankings: BTreeMap<Revision, Ranking>,
     /// By task template, so that each is parsed once.
@@ -96,9 +98,14 @@ impl<'v, 'a> Candidates<'v, 'a> {
             leaving: BTreeMap::new(),
             failing,
             needs_data_path: view.state.uses_plain_overlay(&view.service.spec),
+            copies: None,
             rankings: BTreeMap::new(),
             host_access: BTreeMap::new(),
         }
+    }
+
+    pub fn with_copies(self, copies: &'v Copies) -> Self {
+        Self { copies: Some(copies), ..self }
     }
 
     /// Chooses a node. Call `place` to count the task there.
@@ -132,6 +139,9 @@ impl<'v, 'a> Candidates<'v, 'a> {
         if let Some(choice) = self.with_local_data(request)? {
             return Ok(choice);
         }
+        if let Some(node) = self.best_with_copies(request) {
+            return Ok(Choice { node, needs_their_room: false });
+        }
         let best = self.best(request.version, request.spec);
         let mut old_nodes = request.replaces.iter().filter_map(|task| view.state.node(&task.node));
         let on_old_node = old_nodes.find_map(|node| self.try_node(request, node).ok());
@@ -164,6 +174,13 @@ impl<'v, 'a> Candidates<'v, 'a> {
             }
             result => Ok(result.ok()),
         }
+    }
+
+    /// The node that lacks the least of what the slot has on a lost node.
+    fn best_with_copies(&mut self, request: &Request<'_, 'a>) -> Option<&'a Node> {
+        let mut nodes = self.copies?.nodes_for(self.view, request.slot);
+        nodes.sort_by_cached_key(|(node, missing)| (missing.clone(), self.rank(node.id)));
+        nodes.into_iter().map(|(node, _)| node).find(|node| self.obstacle(request.spec, node, &[]).is_none())
     }
 
     /// The best node that is not impaired, and on which no task of the service has kept failing.

@@ -1,5 +1,6 @@
 //! Turns the decisions of a plan into commands that all managers of the cluster can read.
 
+use crate::copies::CopySearch;
 use crate::slots::ServiceView;
 use alloc::vec::Vec;
 use swarm_model::{RolloutCause, SlotId};
@@ -13,6 +14,8 @@ pub struct Plan {
     pub due_in_ms: Option<u64>,
     /// True if a task waits for something that another service may free.
     pub is_waiting: bool,
+    /// The responses belong in [`crate::Timers::copies`].
+    pub copy_search: CopySearch,
 }
 
 pub fn from_decisions(

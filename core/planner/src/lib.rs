@@ -19,7 +19,7 @@
 //! order the certificates of sites, and `image_cleanup` when to remove unused images. `release` has `swarm_release` decide for the leader.
 //! `presence` says whether a node is there, and `grace` probes its host. `absent` decides whether a task may start or stop while a node
 //! is away, with the help of `callers` and `admission`. `patience` decides when the tasks of a lost node are replaced, `lost` when they
-//! stop, and `outage` whether the leader may be the one that was cut off.
+//! stop, and `outage` whether the leader may be the one that was cut off. `copies` finds other nodes with their files.
 //! `open_requests` decides when a stopping task has finished its requests. `backups` schedules backups, and plans restores.
 //!
 //! The crate is `no_std`, so it has no I/O, clocks or randomness.
@@ -38,6 +38,7 @@ mod certificates;
 mod choose;
 mod classify;
 mod commands;
+mod copies;
 mod counts;
 mod drain;
 mod drain_order;
@@ -96,6 +97,7 @@ pub use certificates::{
     record_failure, record_issue, renewal_time, retry_for_deploy,
 };
 pub use commands::Plan;
+pub use copies::{Copies, CopySearch};
 pub use counts::{count_running, count_wanted, finished_slots, is_down};
 pub use drain::{DrainPhase, DrainSlot, drain_status};
 use drain_order::DrainOrder;
@@ -176,6 +178,7 @@ pub fn plan(
         .flatten()
         .min(),
         is_waiting: !steps.waiting.is_empty() || last_stops.is_waiting,
+        copy_search: timers.copies.search_for(&view, steps.wanted_paths),
         commands,
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::slots::ServiceView;
 use swarm_model::{ANONYMOUS_VOLUMES_LEVEL, Node, SlotId, Task};
-use swarm_services::LocalData;
+use swarm_services::LocalFiles;
 
 /// The reason for which a slot prefers a node. Later variants take precedence.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,7 +20,7 @@ pub enum Tie {
 pub fn preferred_node<'a>(view: &ServiceView<'a>, slot: SlotId) -> Option<(&'a Node, Tie)> {
     let task = view.last_started(slot).filter(|_| !view.service.spec.mode.is_job())?;
     let node = view.state.node(&task.node)?;
-    if matches!(LocalData::of(view.service, task), Some(LocalData::Essential(_))) {
+    if LocalFiles::of(view.service, task).are_essential() {
         return Some((node, Tie::EssentialData));
     }
     // Below that level, the cluster cannot tell data from the image's files.

@@ -34,7 +34,7 @@ impl<'v, 'a> Pass<'v, 'a> {
     ) -> Steps<'a> {
         let mut loads = Loads::new(view);
         let adopted = adoptable(view, &mut loads);
-        let mut replacer = Replacer::new(view, timers, Placer::new(view, loads, random));
+        let mut replacer = Replacer::new(view, timers, Placer::new(view, loads, &timers.copies, random));
         replacer.steps.changes.extend(adopted.iter().copied().map(TaskChange::Adopt));
         if view.service.is_in_update() {
             surplus::count_starting(view, &mut replacer.budget);
@@ -57,9 +57,9 @@ impl<'v, 'a> Pass<'v, 'a> {
         pass.note_missing_nodes();
         // A failure still counts when the node of a global slot is lost or drained afterward.
         let failed = view.surplus.iter().filter(|slot| slot.id.node().is_some() && has_failed(view, slot));
-        let Replacer { mut steps, pace, .. } = pass.replacer;
+        let Replacer { mut steps, pace, patience, .. } = pass.replacer;
         steps.statuses.extend(failed.map(|_| SlotStatus::Failed));
-        Steps { due_in_ms: pace.due_in_ms, ..steps }
+        Steps { due_in_ms: pace.due_in_ms, wanted_paths: patience.wanted_paths, ..steps }
     }
 
     fn first_target(&mut self, slot: &'v SlotView<'a>) -> Option<Target<'v, 'a>> {

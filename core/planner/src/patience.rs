@@ -1,13 +1,16 @@
 //! Decides how long the slot of a lost task waits for its node, before it gets a replacement elsewhere.
 
+use crate::copies::Copies;
 use crate::obstacle::{Blocked, Prospect, WaitCause};
 use crate::outage::Outages;
 use crate::slots::ServiceView;
+use crate::target::Target;
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use swarm_model::duration::exact_ms;
 use swarm_model::{Node, NodeState, RESCHEDULE_AFTER_LABEL, Service, Task, parse_reschedule_after};
-use swarm_services::LocalData;
+use swarm_services::{LocalData, LocalFiles};
 
 /// Long enough for a server to reboot.
 const REBOOT_MS: u64 = 5 * 60_000;
@@ -24,16 +27,41 @@ impl Wait {
     }
 }
 
-#[derive(Default)]
-pub struct Patience {
+pub struct Patience<'v> {
     outages: Outages,
+    copies: &'v Copies,
+    /// The directories whose copies could end a wait.
+    pub wanted_paths: BTreeSet<String>,
 }
 
-impl Patience {
-    /// `None` if the lost task may be replaced now. Only a running container or data is worth a wait.
-    pub fn wait_for(&mut self, view: &ServiceView<'_>, task: &Task) -> Option<Wait> {
+impl<'v> Patience<'v> {
+    pub fn new(copies: &'v Copies) -> Self {
+        Self { outages: Outages::default(), copies, wanted_paths: BTreeSet::new() }
+    }
+
+    /// `None` if the slot may get a task on `destination` now.
+    pub fn wait_in(
+        &mut self,
+        view: &ServiceView<'_>,
+        target: &Target<'_, '_>,
+        destination: &Node,
+    ) -> Option<Wait> {
+        let last = view.last_started(target.slot.id);
+        let files = last.map(|last| LocalFiles::of(view.service, last)).unwrap_or_default();
+        let missing = self.copies.missing_on(destination.id, &files);
+        // In an update, the data may be that of a lost task's predecessor. It also outlasts a replacement that never started.
+        let with_data = last.filter(|last| !files.is_empty() && view.is_lost(last));
+        let data_beside =
+            |task: &Task| missing.clone().filter(|_| last.is_some_and(|last| last.node == task.node));
+        let mut awaited = target.tasks.lost.iter().copied().chain(with_data);
+        let wait = awaited.find_map(|task| self.wait_for(view, task, data_beside(task)))?;
+        self.wanted_paths.extend(files.comparable_paths());
+        Some(wait)
+    }
+
+    /// Only a running container or data is worth a wait.
+    fn wait_for(&mut self, view: &ServiceView<'_>, task: &Task, data: Option<LocalData>) -> Option<Wait> {
         let node = view.state.node(&task.node).filter(|node| view.suits(node))?;
-        let data = data_on_its_node(view, task);
         let may_run = node.status.state == NodeState::Down && task.status.has_running_container();
         let cluster_ms = view.state.cluster().map_or(0, |cluster| cluster.settings.reschedule_after_ms);
         let host = &node.hostname;
@@ -63,18 +91,13 @@ impl Patience {
     }
 }
 
-/// True if the task would get no replacement after the loss of its host, because of a bind mount or an anonymous volume.
+/// True if the task would get no replacement after the loss of its host, unless another node has copies of its files.
 pub fn would_wait_for_local_data(service: &Service, task: &Task) -> bool {
-    own_wait_ms(service).is_none() && matches!(LocalData::of(service, task), Some(LocalData::Essential(_)))
+    own_wait_ms(service).is_none() && LocalFiles::of(service, task).are_essential()
 }
 
 fn own_wait_ms(service: &Service) -> Option<u64> {
     parse_reschedule_after(service.spec.labels.get(RESCHEDULE_AFTER_LABEL)?)
-}
-
-/// In an update, the data may be that of the task's predecessor.
-fn data_on_its_node(view: &ServiceView<'_>, task: &Task) -> Option<LocalData> {
-    LocalData::of(view.service, view.last_started(task.slot_id()).filter(|last| last.node == task.node)?)
 }
 
 /// A node that has only lost its engine keeps its state.

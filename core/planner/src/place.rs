@@ -2,6 +2,7 @@
 
 use crate::choose::{Candidates, Request};
 use crate::classify::{Replacement, is_replaced_server};
+use crate::copies::Copies;
 use crate::load::Loads;
 use crate::local_data::has_files_beside;
 use crate::lost::is_kept;
@@ -38,8 +39,14 @@ pub struct Placer<'v, 'a> {
 }
 
 impl<'v, 'a> Placer<'v, 'a> {
-    pub fn new(view: &'v ServiceView<'a>, loads: Loads<'a>, random: &'v mut dyn FnMut() -> [u8; 16]) -> Self {
-        let (candidates, room) = (Candidates::new(view, loads), Room::new(view));
+    pub fn new(
+        view: &'v ServiceView<'a>,
+        loads: Loads<'a>,
+        copies: &'v Copies,
+        random: &'v mut dyn FnMut() -> [u8; 16],
+    ) -> Self {
+        let candidates = Candidates::new(view, loads).with_copies(copies);
+        let room = Room::new(view);
         Self { view, random, candidates, room, former_writer: OnceCell::new(), placed: 0 }
     }
 

@@ -31,7 +31,7 @@ use crate::unstable::UnstableSlots;
 use crate::volumes;
 use alloc::vec::Vec;
 use core::cell::OnceCell;
-use swarm_model::{SlotResult, Task, UpdateOrder};
+use swarm_model::{Node, SlotResult, Task, UpdateOrder};
 use swarm_state::TaskChange;
 
 pub struct Replacer<'v, 'a> {
@@ -40,7 +40,7 @@ pub struct Replacer<'v, 'a> {
     pub budget: Budget,
     pub placer: Placer<'v, 'a>,
     pub steps: Steps<'a>,
-    patience: Patience,
+    pub patience: Patience<'v>,
     failing_nodes: OnceCell<FailingNodes>,
     /// The result is the same for all slots.
     backends: OnceCell<Result<(), Blocked>>,
@@ -65,7 +65,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
             pace,
             placer,
             steps: Steps::default(),
-            patience: Patience::default(),
+            patience: Patience::new(&timers.copies),
             failing_nodes: OnceCell::new(),
             backends: OnceCell::new(),
             absent_nodes: AbsentNodes::of(view),
@@ -140,8 +140,8 @@ impl<'v, 'a> Replacer<'v, 'a> {
     }
 
     /// Fails while a node with a task of the slot has time left to return.
-    fn check_patience(&mut self, target: &Target<'v, 'a>) -> Result<(), Blocked> {
-        let wait = target.tasks.lost.iter().find_map(|task| self.patience.wait_for(self.view, task));
+    fn check_patience(&mut self, target: &Target<'v, 'a>, destination: &Node) -> Result<(), Blocked> {
+        let wait = self.patience.wait_in(self.view, target, destination);
         let Some(Wait { blocked, left_ms }) = wait else { return Ok(()) };
         if let Some(left_ms) = left_ms {
             self.pace.wake_in(left_ms);
@@ -369,7 +369,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
         let spot = self.placer.find(target, stops_first)?;
         let is_old_serving = target.tasks.is_old_serving();
         if !is_old_serving {
-            self.check_patience(target)?;
+            self.check_patience(target, spot.node)?;
         }
         let only_gets_image = target.awaits_hook && !target.hosts_hook;
         let awaits_exits = self.is_any_stopping || only_gets_image || !self.has_turn(target);

@@ -56,6 +56,7 @@ pub fn plan(
         due_in_ms: due_in_ms.into_iter().chain(steps.due_in_ms).min(),
         is_waiting: !steps.waiting.is_empty(),
         commands: commands::from_decisions(&view, steps.changes, None),
+        ..Plan::default()
     }
 }
 

@@ -2,6 +2,8 @@
 
 use crate::obstacle::Waiting;
 use crate::status::SlotStatus;
+use alloc::collections::BTreeSet;
+use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::Task;
 use swarm_state::TaskChange;
@@ -16,5 +18,7 @@ pub struct Steps<'a> {
     pub statuses: Vec<SlotStatus>,
     /// The held task on whose node the next step of the hook may run.
     pub prepared_for_hook: Option<&'a Task>,
+    /// The directories whose copies could end a wait for a lost node.
+    pub wanted_paths: BTreeSet<String>,
     pub due_in_ms: Option<u64>,
 }

@@ -4,6 +4,7 @@
 //! steady clock, and uses a recorded time only for a task that was running before it first looked.
 
 use crate::backend_wait::BackendWait;
+use crate::copies::Copies;
 use crate::joint_update::JointUpdate;
 use crate::memory::MemoryReports;
 use crate::site_findings::SiteFindings;
@@ -37,6 +38,7 @@ pub struct Timers {
     /// Since when the open run has been waiting only for lost nodes.
     lost_since_ms: Option<u64>,
     pub(crate) memory: MemoryReports,
+    pub copies: Copies,
     site_trial: SiteTrial,
     joint_update: JointUpdate,
     backend_wait: BackendWait,

@@ -2,13 +2,14 @@
 //! and a database then starts empty.
 
 use crate::container::{Host, RequestError, expanded_mounts};
+use crate::databases::is_data_directory;
 use alloc::collections::VecDeque;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use swarm_model::{AssignedTask, MissingData, ServiceId, is_derived_job, volume_name};
 use swarm_spec::path::from_root;
-use swarm_spec::{DataKind, Mount};
+use swarm_spec::{DataKind, Mount, TaskTemplate};
 
 /// The label of a service whose tasks may move to nodes that do not have their local volumes.
 pub const LEAVES_VOLUMES: &str = "swarm.leave-volumes";
@@ -39,11 +40,16 @@ pub struct GuardedBind {
     pub is_writable: bool,
     /// The path in the container. `None` unless [`Mount::may_keep_data`].
     pub data_target: Option<String>,
+    /// True if the task could continue on another node that has the same files. A database could not, because it has written too
+    /// recently for any comparison.
+    pub may_have_copies: bool,
 }
 
 impl GuardedMounts {
     pub fn of_task(task: &AssignedTask, host: &Host) -> Result<Self, RequestError> {
         let mut guarded = Self::default();
+        let container = TaskTemplate::parse(&task.template)?.container;
+        let can_move = !task.is_job && task.slot != 0;
         for (given, expanded) in expanded_mounts(task, host)? {
             if given.is_storage_bind() {
                 let (is_created, is_writable) = (given.bind.create_mountpoint, !given.read_only);
@@ -53,6 +59,7 @@ impl GuardedMounts {
                     is_created,
                     is_writable,
                     data_target,
+                    may_have_copies: can_move && !is_data_directory(&container, &from_root(&given.target)),
                 });
             } else {
                 guarded.volumes.extend(guarded_volume(task, &given, expanded.source));

@@ -25,15 +25,14 @@ pub fn holds_database(container: &ContainerSpec, volume: &str) -> bool {
 }
 
 pub fn is_data_directory(container: &ContainerSpec, target: &str) -> bool {
-    is_data_directory_by_path(container, target)
-        || (target == "/data" && keeps_database_in_data(&container.image))
-}
-
-/// Leaves out the `/data` of Redis, which is a cache unless somebody has given it storage.
-pub fn is_data_directory_by_path(container: &ContainerSpec, target: &str) -> bool {
     let mut configured = container.env.iter().filter_map(|entry| entry.strip_prefix("PGDATA="));
     DATA_DIRECTORIES.iter().any(|directory| is_within(target, directory))
         || configured.any(|directory| is_within(directory, target))
+        || is_redis_directory(container, target)
+}
+
+pub fn is_redis_directory(container: &ContainerSpec, target: &str) -> bool {
+    target == "/data" && keeps_database_in_data(&container.image)
 }
 
 fn keeps_database_in_data(image: &str) -> bool {

@@ -82,7 +82,7 @@ pub use expand::{ExpandError, Position};
 pub use file_access::{FileAccess, FileOwnerError, IdMap};
 pub use first_check::{CheckCommand, FirstCheck};
 pub use health::{Health, HealthFacts};
-pub use local_data::LocalData;
+pub use local_data::{Fingerprints, LocalData, LocalFiles};
 pub use local_image::{
     CompletedPull, ForcedUpdate, ImageUse, LoadedImages, LocalImage, PulledImages, engine_image_name,
     is_replaced,
@@ -117,7 +117,7 @@ pub use stored_data::{
 pub use swarm_spec::image::canonical as canonical_image;
 pub use swarm_spec::{
     DataKind, DataMount, ProjectFiles, RestartCondition, RestartPolicy, TaskTemplate, check_canaries,
-    is_built_in_network, is_shared_file_system, name_in,
+    is_built_in_network, is_scratch, is_shared_file_system, may_differ_in_copies, name_in,
 };
 pub use unprivileged::describe_host_access;
 pub use work::{

@@ -36,6 +36,8 @@ const SYSTEM_PATHS: [&str; 7] =
 /// By convention, a program can do without the files in a directory of such a name, or below such a path.
 const SCRATCH_NAMES: [&str; 6] = ["log", "logs", "cache", ".cache", "tmp", "node_modules"];
 const SCRATCH_PATHS: [&str; 2] = ["/var/log", "/var/cache"];
+/// Tools fill these differently in each copy of a directory.
+const TOOL_DIRECTORIES: [&str; 2] = [".git", "__pycache__"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DataKind {
@@ -131,6 +133,11 @@ pub fn is_scratch(target: &str) -> bool {
     let path = from_root(target);
     SCRATCH_PATHS.iter().any(|directory| is_within(&path, directory))
         || path.rsplit('/').next().is_some_and(|name| SCRATCH_NAMES.contains(&name))
+}
+
+/// True if two copies of a bind mount may differ in a directory of this name.
+pub fn may_differ_in_copies(name: &str) -> bool {
+    SCRATCH_NAMES.contains(&name) || TOOL_DIRECTORIES.contains(&name)
 }
 
 /// True if `path` is `directory`, or lies below it.

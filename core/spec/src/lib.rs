@@ -37,7 +37,9 @@ pub use container::{
     ConfigReference, ContainerSpec, Device, DeviceRequest, DnsConfig, Healthcheck, Isolation,
     SecretOrConfigTarget, SecretReference, Ulimit, capability_name,
 };
-pub use data::{DataKind, DataMount, RENEWAL_LABEL, is_scratch, is_shared_file_system, is_within};
+pub use data::{
+    DataKind, DataMount, RENEWAL_LABEL, is_scratch, is_shared_file_system, is_within, may_differ_in_copies,
+};
 pub use field::{Field, Style, Unparsed};
 pub use file_document::SecretOrConfigDocument;
 pub use gates::{HookError, HookStep, StepDocument, canaries, check_canaries, hook_label, hook_steps};

@@ -203,8 +203,8 @@ pub fn permits_question(question: &question::Kind, caller_role: CallerRole) -> b
         | question::Kind::MeasureHost(_)
         | question::Kind::ReadPolicyCounts(_) => permits(Method::Examine, caller_role),
         question::Kind::ReadLog(_) => permits_details(caller_role),
-        // Only the leader asks, before tasks stop.
-        question::Kind::ListBusyTasks(_) => false,
+        // Only the leader asks, before tasks stop or fail over.
+        question::Kind::ListBusyTasks(_) | question::Kind::FindCopies(_) => false,
         // Only a manager itself issues tickets.
         question::Kind::DialBack(_) => false,
         // Clients use `CheckRoutes`, `ReadRouteLogs` and `ReadRouteTraffic`, for which the manager sends these requests.

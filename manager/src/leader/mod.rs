@@ -5,6 +5,7 @@
 mod backoff;
 mod backups;
 mod certificates;
+mod copy_search;
 mod corrections;
 mod cut_off;
 mod departures;

@@ -1,6 +1,7 @@
 //! The orchestrator loop, which reconciles the tasks of services. `swarm_planner` decides; this module asks it after each change, and when
 //! something is due, and proposes the commands.
 
+use super::copy_search::{FoundCopies, RunningSearch};
 use crate::peers::{Leader, leader_now};
 use crate::rpc::ManagerContext;
 use std::collections::BTreeMap;
@@ -11,7 +12,8 @@ use swarm_model::{SERVICES_LEVEL, ServiceId, doubled};
 use swarm_os::now_ms;
 use swarm_planner::{Now, Timers, plan};
 use swarm_state::{Command, Reply};
-use tokio::time::Instant;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 /// The pause after a rejected command, for example while a released address is not reusable yet.
@@ -24,6 +26,7 @@ const RECHECK: Duration = Duration::from_secs(60);
 /// few plans.
 const PAUSE_PER_PLANNING_TIME: u32 = 9;
 const MAX_PLANNING_PAUSE: Duration = Duration::from_secs(1);
+const QUEUED_RESPONSES: usize = 64;
 
 /// What the leader knows about a service besides its records.
 #[derive(Default)]
@@ -37,6 +40,7 @@ struct Schedule {
     is_waiting: bool,
     /// Rejections in a row.
     rejections: u32,
+    copy_search: RunningSearch,
 }
 
 impl Schedule {
@@ -64,13 +68,17 @@ pub async fn plan_services(ctx: Arc<ManagerContext>, stop: CancellationToken) {
         let mut changes = ctx.replica.service_changes().watch();
         let clock_origin = Instant::now();
         let mut schedules = BTreeMap::<ServiceId, Schedule>::new();
+        let (copies, mut found_copies) = mpsc::channel(QUEUED_RESPONSES);
         let mut leads = false;
         let mut next_recheck = clock_origin + RECHECK;
         loop {
             let wake_at =
                 schedules.values().filter_map(|schedule| schedule.due).fold(next_recheck, Instant::min);
-            // Wait for a change, or until something is due.
-            let _ = tokio::time::timeout_at(wake_at, changes.changed()).await;
+            tokio::select! {
+                _ = changes.changed() => {}
+                () = sleep_until(wake_at) => {}
+                Some(found) = found_copies.recv() => note_copies(&mut schedules, found),
+            }
             let was_leader = leads;
             leads = leader_now(&ctx.raft) == Leader::Here;
             let (changed, now) = (ctx.replica.service_changes().take(), Instant::now());
@@ -92,23 +100,31 @@ pub async fn plan_services(ctx: Arc<ManagerContext>, stop: CancellationToken) {
             for id in services {
                 schedules.entry(id).or_default().plan_at(now);
             }
-            plan_due_services(&ctx, &mut schedules, now, clock_origin).await;
+            plan_due_services(&ctx, &mut schedules, now, clock_origin, &copies).await;
         }
     };
     stop.run_until_cancelled(work).await;
 }
 
+fn note_copies(schedules: &mut BTreeMap<ServiceId, Schedule>, found: FoundCopies) {
+    if let Some(schedule) = schedules.get_mut(&found.service) {
+        schedule.timers.copies.note(found.node, found.fingerprints);
+        schedule.plan_at(Instant::now());
+    }
+}
+
 /// Plans the services that are due at `now`, and drops the schedules of removed services.
 async fn plan_due_services(
-    ctx: &ManagerContext,
+    ctx: &Arc<ManagerContext>,
     schedules: &mut BTreeMap<ServiceId, Schedule>,
     now: Instant,
     clock_origin: Instant,
+    copies: &mpsc::Sender<FoundCopies>,
 ) {
     let mut removed = Vec::new();
     for (id, schedule) in schedules.iter_mut() {
         if schedule.due.is_some_and(|due| due <= now) {
-            let exists = plan_service(ctx, *id, schedule, clock_origin).await;
+            let exists = plan_service(ctx, *id, schedule, clock_origin, copies).await;
             if !exists {
                 removed.push(*id);
             }
@@ -121,10 +137,11 @@ async fn plan_due_services(
 
 /// Plans a service once and proposes the commands. Returns false if the service is gone.
 async fn plan_service(
-    ctx: &ManagerContext,
+    ctx: &Arc<ManagerContext>,
     id: ServiceId,
     schedule: &mut Schedule,
     clock_origin: Instant,
+    copies: &mpsc::Sender<FoundCopies>,
 ) -> bool {
     let started = Instant::now();
     let now = Now {
@@ -143,6 +160,7 @@ async fn plan_service(
         Some(Instant::now() + (started.elapsed() * PAUSE_PER_PLANNING_TIME).min(MAX_PLANNING_PAUSE));
     schedule.due = None;
     schedule.is_waiting = plan.is_waiting;
+    schedule.copy_search.follow(ctx, id, plan.copy_search, copies);
     if let Some(due) =
         plan.due_in_ms.and_then(|due_in_ms| started.checked_add(Duration::from_millis(due_in_ms)))
     {

@@ -3630,7 +3630,7 @@ pub struct Question {
     /// A node answers that it does not know a question if its release is too old for it.
     #[prost(
         oneof = "question::Kind",
-        tags = "10, 11, 12, 20, 21, 22, 23, 24, 30, 31, 32, 33, 34, 35, 36, 60, 61, 62, 65, 66, 70"
+        tags = "10, 11, 12, 20, 21, 22, 23, 24, 30, 31, 32, 33, 34, 35, 36, 60, 61, 62, 65, 66, 67, 70"
     )]
     pub kind: ::core::option::Option<question::Kind>,
 }
@@ -3691,6 +3691,9 @@ pub mod question {
         /// since feature level 12
         #[prost(message, tag = "66")]
         ListBusyTasks(super::ListBusyTasks),
+        /// since feature level 13
+        #[prost(message, tag = "67")]
+        FindCopies(super::FindCopies),
         /// since feature level 10
         #[prost(message, tag = "70")]
         DialBack(super::DialBack),
@@ -3722,7 +3725,7 @@ pub struct Answer {
     pub code: i32,
     #[prost(
         oneof = "answer::Kind",
-        tags = "10, 11, 12, 20, 21, 22, 23, 30, 31, 32, 33, 34, 35, 36, 60, 61, 62, 65, 66, 70"
+        tags = "10, 11, 12, 20, 21, 22, 23, 30, 31, 32, 33, 34, 35, 36, 60, 61, 62, 65, 66, 67, 70"
     )]
     pub kind: ::core::option::Option<answer::Kind>,
 }
@@ -3768,6 +3771,8 @@ pub mod answer {
         FoundPaths(super::FoundPaths),
         #[prost(message, tag = "66")]
         BusyTasks(super::BusyTasks),
+        #[prost(message, tag = "67")]
+        FoundCopies(super::FoundCopies),
         #[prost(message, tag = "70")]
         DialedBack(super::DialedBack),
     }
@@ -3778,16 +3783,28 @@ pub struct FindPaths {
     #[prost(string, repeated, tag = "1")]
     pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// A path that the node cannot examine is in no list.
+/// A path that the node cannot examine is in neither list.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FoundPaths {
     #[prost(string, repeated, tag = "1")]
     pub present: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "2")]
     pub absent: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// the present ones that are directories with files; since feature level 13
-    #[prost(string, repeated, tag = "3")]
-    pub with_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Reads the directories at these absolute paths. Answered with `found_copies`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindCopies {
+    #[prost(string, repeated, tag = "1")]
+    pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// By path. Directories with the same files have the same fingerprint. One that cannot be compared is left out.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FoundCopies {
+    #[prost(btree_map = "string, fixed64", tag = "1")]
+    pub fingerprints: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
 }
 /// Reads the output of a task's container. Answered with `log_piece`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4426,9 +4443,12 @@ pub struct TaskStatus {
     /// only while a service behind this site is updated
     #[prost(message, optional, tag = "22")]
     pub recheck: ::core::option::Option<Recheck>,
-    /// where the last container has bind mounts with data on the host's own disks
-    #[prost(string, repeated, tag = "23")]
-    pub local_binds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the last container's bind mounts with data on the host's own disks
+    #[prost(message, repeated, tag = "23")]
+    pub local_binds: ::prost::alloc::vec::Vec<LocalBind>,
+    /// where its anonymous volumes had only the image's files at the last look
+    #[prost(string, repeated, tag = "24")]
+    pub unchanged_paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// the task waits for it; since feature level 11
     #[prost(oneof = "task_status::MissingData", tags = "13, 14")]
     pub missing_data: ::core::option::Option<task_status::MissingData>,
@@ -4500,6 +4520,14 @@ pub struct Headroom {
     /// the most that a running task of the same service uses on the node
     #[prost(uint64, tag = "2")]
     pub task_bytes: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LocalBind {
+    #[prost(string, tag = "1")]
+    pub target: ::prost::alloc::string::String,
+    /// as in FoundCopies; unset if no copy could stand in for the files
+    #[prost(fixed64, optional, tag = "2")]
+    pub fingerprint: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AnonymousVolume {

@@ -67,7 +67,7 @@ impl Checksum {
         self.crc = hasher.finalize();
     }
 
-    fn add_field(&mut self, field: &[u8]) {
+    pub(crate) fn add_field(&mut self, field: &[u8]) {
         self.add_data(&(field.len() as u64).to_le_bytes());
         self.add_data(field);
     }

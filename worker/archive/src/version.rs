@@ -15,6 +15,10 @@ impl TreeVersion {
         (path, stat.stx_ino, stat.stx_size, stat.stx_ctime.tv_sec, stat.stx_ctime.tv_nsec).hash(&mut self.0);
     }
 
+    pub(crate) fn finish(&self) -> u64 {
+        self.0.finish()
+    }
+
     pub fn with_tally(root: &File) -> io::Result<(Tally, Self)> {
         let mut tally = Tally::default();
         let mut version = Self::default();
@@ -28,7 +32,7 @@ impl TreeVersion {
 
     pub fn check_unchanged(&self, root: &File) -> io::Result<()> {
         let (_, current) = Self::with_tally(root)?;
-        if current.0.finish() == self.0.finish() {
+        if current.finish() == self.finish() {
             Ok(())
         } else {
             Err(io::Error::other("its files changed while they were copied"))

@@ -62,16 +62,26 @@ pub fn open_directory(parent: &File, name: &OsStr) -> io::Result<File> {
     Ok(openat(parent, name, flags, Mode::empty())?.into())
 }
 
+/// Whether to visit the contents of a directory.
+#[derive(PartialEq, Eq)]
+pub enum Next {
+    Enter,
+    Skip,
+}
+
 /// Skips the files that are removed in the meantime. That changes their directory, so a caller can still notice it.
 pub fn walk(root: &File, mut visit: impl FnMut(&Found<'_>) -> io::Result<()>) -> io::Result<()> {
+    walk_some(root, |found| visit(found).map(|()| Next::Enter))
+}
+
+pub fn walk_some(root: &File, mut visit: impl FnMut(&Found<'_>) -> io::Result<Next>) -> io::Result<()> {
     let mut enter = |parent: &File, name: &OsStr, path: &Path| -> io::Result<Option<Level>> {
         if path.as_os_str().len() > MAX_PATH_BYTES {
             return Err(invalid("the path is too long"));
         }
         let stat = statx(parent, name, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::BASIC_STATS)?;
         let found = Found { parent, name, path, stat };
-        visit(&found)?;
-        if found.file_type() != FileType::Directory {
+        if visit(&found)? == Next::Skip || found.file_type() != FileType::Directory {
             return Ok(None);
         }
         let directory = open_directory(parent, name)?;

@@ -109,6 +109,9 @@ impl Answerer {
             question::Kind::FindPaths(request) => {
                 Ok(answer::Kind::FoundPaths(service_tasks::find_paths(worker, request).await?))
             }
+            question::Kind::FindCopies(request) => {
+                Ok(answer::Kind::FoundCopies(service_tasks::find_copies(worker, request).await?))
+            }
             question::Kind::MeasureUsage(request) => {
                 Ok(answer::Kind::MeasuredUsage(service_tasks::measure_usage(worker, &request, within).await))
             }

@@ -1,6 +1,6 @@
-//! Tells a client which paths a bind mount would find on this node.
+//! Tells clients and the leader what a bind mount would find on this node.
 
-use super::data::probe::{FoundPath, look_at_path};
+use super::data::probe::HostPath;
 use crate::context::WorkerContext;
 use std::path::{Path, PathBuf};
 use swarm_proto::v1;
@@ -13,7 +13,7 @@ pub(crate) async fn find_paths(
 ) -> Result<v1::FoundPaths, Status> {
     // The cluster gets no bind mounts here, so it learns nothing about this host's files.
     if !host.task_board.allows_host_access() {
-        return Ok(v1::FoundPaths { absent: request.paths, ..Default::default() });
+        return Ok(v1::FoundPaths { present: Vec::new(), absent: request.paths });
     }
     let of_engine =
         host.task_board.engine_client().and_then(|docker| docker.engine_path(Path::new("/")).ok());
@@ -21,16 +21,38 @@ pub(crate) async fn find_paths(
     spawn_blocking(move || look_for(&root, request.paths)).await.map_err(|e| Status::internal(e.to_string()))
 }
 
+pub(crate) async fn find_copies(
+    host: &WorkerContext,
+    request: v1::FindCopies,
+) -> Result<v1::FoundCopies, Status> {
+    let mut found = v1::FoundCopies::default();
+    if !host.task_board.allows_host_access() {
+        return Ok(found);
+    }
+    let docker =
+        host.task_board.engine_client().ok_or_else(|| Status::unavailable("this node has no engine"))?;
+    let root = docker.engine_path(Path::new("/")).map_err(|e| Status::unavailable(e.to_string()))?;
+    for path in request.paths {
+        // The lock outlasts the request, so a share that hangs takes only one thread. No volume has a slash in its name.
+        let lock = host.task_board.volume_locks.lock(&format!("copy/{path}")).await;
+        let directory = HostPath::new(root.clone(), &path);
+        let reading = spawn_blocking(move || (fingerprint(&directory), lock));
+        let (fingerprint, _lock) = reading.await.map_err(|e| Status::internal(e.to_string()))?;
+        found.fingerprints.extend(fingerprint.map(|fingerprint| (path, fingerprint)));
+    }
+    Ok(found)
+}
+
+fn fingerprint(directory: &HostPath) -> Option<u64> {
+    directory.fingerprint(directory.outline().ok()??).ok()?
+}
+
 fn look_for(root: &Path, paths: Vec<String>) -> v1::FoundPaths {
     let mut found = v1::FoundPaths::default();
     for path in paths {
-        match look_at_path(root, &path) {
-            Some(FoundPath::Missing) => found.absent.push(path),
-            Some(FoundPath::File | FoundPath::EmptyDirectory) => found.present.push(path),
-            Some(FoundPath::WithFiles { .. }) => {
-                found.with_files.push(path.clone());
-                found.present.push(path);
-            }
+        match HostPath::new(root.into(), &path).exists() {
+            Some(true) => found.present.push(path),
+            Some(false) => found.absent.push(path),
             None => {}
         }
     }

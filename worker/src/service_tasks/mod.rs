@@ -28,7 +28,7 @@ mod volumes;
 pub(crate) use consent::takes_tasks;
 pub(crate) use containers::{kill_if_replaced, task_of_process};
 pub(crate) use data::{is_volume_lost, kept_volumes, note_replaced_volume};
-pub(crate) use host_paths::find_paths;
+pub(crate) use host_paths::{find_copies, find_paths};
 pub(crate) use inspection::container_health;
 pub(crate) use log::read_log;
 pub(crate) use networks::TaskNetworks;

@@ -2,6 +2,7 @@
 
 use super::*;
 use serde_json::{Value, json};
+use swarm_model::LocalBind;
 
 /// One replica that has had a container with this data. It mounts `/srv` if `bind` has options.
 fn with_data(bind: Option<Value>, data: DataStatus, labels: &[(&str, &str)]) -> Cluster {
@@ -26,12 +27,35 @@ fn created() -> Option<Value> {
 }
 
 fn bound() -> DataStatus {
-    DataStatus { local_binds: vec!["/data".into()], ..DataStatus::default() }
+    bound_at("/data", None)
+}
+
+fn bound_at(target: &str, fingerprint: Option<u64>) -> DataStatus {
+    DataStatus {
+        local_binds: vec![LocalBind { target: target.into(), fingerprint }],
+        ..DataStatus::default()
+    }
 }
 
 fn written(target: &str) -> DataStatus {
     let volume = AnonymousVolume { name: "0a".into(), target: target.into() };
     DataStatus { anonymous_volumes: vec![volume], ..DataStatus::default() }
+}
+
+/// Lets the node respond to the current search with this fingerprint of `/srv`.
+fn find_copy(cluster: &mut Cluster, node: u64, fingerprint: u64) {
+    let search = cluster.plan(&cluster.service(1)).copy_search;
+    assert!(search.nodes.contains(&id(node)) && search.paths.iter().eq(["/srv"]), "{search:?}");
+    cluster.timers.get_mut(&id(1)).unwrap().copies.note(id(node), [("/srv".into(), fingerprint)].into());
+    cluster.settle_for_now();
+}
+
+/// Returns the other two nodes.
+fn lose_its_node(cluster: &mut Cluster) -> [u64; 2] {
+    let node = cluster.node_of(1);
+    cluster.lose(node);
+    cluster.settle_for_now();
+    [node % 3 + 1, (node + 1) % 3 + 1]
 }
 
 fn use_next_image(spec: &mut StoredSpec) {
@@ -43,6 +67,7 @@ fn data_decides_how_long_a_task_waits_for_its_host() {
     for (mut cluster, wait_ms) in [
         (with_data(created(), DataStatus::default(), &[]), 0),
         (with_data(None, written("/var/cache/nginx"), &[]), 0),
+        (with_data(None, DataStatus { unchanged_paths: vec!["/www".into()], ..written("/www") }, &[]), 0),
         (with_data(created(), bound(), &[("swarm.leave-volumes", "true")]), 0),
         (with_data(created(), bound(), &[(RESCHEDULE_AFTER_LABEL, "1m")]), 60_000),
         (with_data(Some(json!({})), bound(), &[]), 300_000),
@@ -92,7 +117,7 @@ fn database_waits_although_other_nodes_would_not_create_its_directory() {
     let mut cluster = with_data(Some(json!({})), bound(), &[]);
     cluster.update(1, |spec| spec.template = spec.template.replace("/data", "/data/db").into());
     cluster.settle();
-    let data = DataStatus { local_binds: vec!["/data/db".into()], ..DataStatus::default() };
+    let data = bound_at("/data/db", None);
     let before = cluster.live_ids();
     cluster.report_status(before[0], |status| TaskStatus { data, container: "d".into(), ..status });
     cluster.lose(cluster.node_of(1));
@@ -177,4 +202,83 @@ fn failing_task_does_not_leave_its_directory() {
     });
     cluster.settle();
     assert_eq!(cluster.live_ids(), before);
+}
+
+#[test]
+fn task_fails_over_at_once_to_a_node_with_the_same_files() {
+    for (bind, with_copy) in [(created(), 0), (created(), 1), (Some(json!({})), 1)] {
+        let mut cluster = with_data(bind, bound_at("/data", Some(7)), &[]);
+        let before = cluster.live_ids();
+        let others = lose_its_node(&mut cluster);
+        find_copy(&mut cluster, others[1 - with_copy], 8);
+        assert_eq!(cluster.live_ids(), before);
+        find_copy(&mut cluster, others[with_copy], 7);
+        assert_eq!(cluster.hosts(1), format!("h{}", others[with_copy]));
+        assert_eq!(cluster.plan(&cluster.service(1)).copy_search, CopySearch::default());
+    }
+}
+
+#[test]
+fn copy_does_not_stand_in_for_an_anonymous_volume() {
+    let data = DataStatus { local_binds: bound_at("/data", Some(7)).local_binds, ..written("/uploads") };
+    let mut cluster = with_data(created(), data, &[]);
+    let before = cluster.live_ids();
+    let [_, with_copy] = lose_its_node(&mut cluster);
+    find_copy(&mut cluster, with_copy, 7);
+    assert_eq!(cluster.live_ids(), before);
+    cluster.wait(301_000);
+    assert_eq!(cluster.hosts(1), format!("h{with_copy}"));
+}
+
+#[test]
+fn copy_from_an_earlier_outage_is_looked_for_again() {
+    let data = DataStatus { local_binds: bound_at("/data", Some(7)).local_binds, ..written("/uploads") };
+    let mut cluster = with_data(created(), data, &[]);
+    let before = cluster.live_ids();
+    let node = cluster.node_of(1);
+    let [other, _] = lose_its_node(&mut cluster);
+    find_copy(&mut cluster, other, 7);
+    cluster.connect(node);
+    cluster.settle();
+    lose_its_node(&mut cluster);
+    cluster.wait(3_600_000);
+    assert_eq!(cluster.live_ids(), before);
+}
+
+#[test]
+fn loss_of_the_node_with_the_copy_does_not_lead_to_an_empty_one() {
+    let mut cluster = with_data(created(), bound_at("/data", Some(7)), &[]);
+    let [with_copy, empty] = lose_its_node(&mut cluster);
+    cluster.timers.get_mut(&id(1)).unwrap().copies.note(id(with_copy), [("/srv".into(), 7)].into());
+    cluster.lead();
+    assert_eq!(cluster.hosts(1), format!("h{with_copy}"));
+    cluster.lose(with_copy);
+    cluster.wait(3_600_000);
+    assert!(!cluster.hosts(1).contains(&format!("h{empty}")));
+}
+
+#[test]
+fn redis_without_storage_does_not_wait() {
+    let mut cluster = with_data(None, DataStatus::default(), &[]);
+    cluster.update(1, |spec| spec.template = spec.template.replace("v1", "redis").into());
+    cluster.settle();
+    let data = written("/data");
+    cluster.report_status(cluster.live_ids()[0], |status| TaskStatus {
+        data,
+        container: "d".into(),
+        ..status
+    });
+    let node = cluster.node_of(1);
+    lose_its_node(&mut cluster);
+    assert!(cluster.live(1).iter().any(|task| task.node != id(node)));
+}
+
+#[test]
+fn new_fingerprint_does_not_restart_the_waits_for_a_task() {
+    let mut cluster = with_data(created(), bound(), &[]);
+    let before = cluster.live(1).remove(0);
+    cluster.wait(60_000);
+    cluster.report_status(before.id, |status| TaskStatus { data: bound_at("/data", Some(7)), ..status });
+    let after = cluster.live(1).remove(0);
+    assert!(after.status != before.status && after.reported_ms == before.reported_ms);
 }

@@ -82,8 +82,9 @@ fn record_status(step: &mut Step<'_>, id: TaskId, status: &TaskStatus) {
     // One successful run makes a periodic task stable, unless it replaces a server and so should not have exited.
     let has_finished_periodic_run = status.is_periodic() && !before.replaces_server;
     let was_good = before.was_good || has_run_for_monitor || has_finished_periodic_run;
-    let mut task =
-        Task { status, was_good, reported_ms: step.wall_ms, revision: step.index, ..Task::clone(&before) };
+    let reported_ms =
+        if is_only_about_files(&status, &before.status) { before.reported_ms } else { step.wall_ms };
+    let mut task = Task { status, was_good, reported_ms, revision: step.index, ..Task::clone(&before) };
     if step.state.has_data_rules() && task.status.has_had_container() {
         task.expected_volumes.clone_from(&task.volumes);
     }
@@ -101,6 +102,14 @@ fn record_status(step: &mut Step<'_>, id: TaskId, status: &TaskStatus) {
     if has_ended {
         trim_history(step, task.service, task.slot_id());
     }
+}
+
+/// Such reports may keep coming while a task starts, and must not restart the waits that count from its last report.
+fn is_only_about_files(status: &TaskStatus, before: &TaskStatus) -> bool {
+    let mut other = status.clone();
+    other.data.local_binds.clone_from(&before.data.local_binds);
+    other.data.unchanged_paths.clone_from(&before.data.unchanged_paths);
+    other == *before
 }
 
 /// How long the task has been in its state. An absence of its node does not count, because the report may be that late.

@@ -120,10 +120,11 @@ impl Command {
                 let has_handover = report.tasks.iter().any(|(_, status)| status.data.has_handover_fields());
                 let has_probe = report.tasks.iter().any(|(_, status)| status.lacked_http_response());
                 let has_start = report.tasks.iter().any(|(_, status)| reports_start(status));
-                let has_binds = report.tasks.iter().any(|(_, status)| !status.data.local_binds.is_empty());
+                let has_local_files =
+                    report.tasks.iter().any(|(_, status)| status.data.has_reschedule_fields());
                 highest_level(&[
                     (has_start, SAFE_DEFAULTS_LEVEL),
-                    (has_binds, RESCHEDULE_LEVEL),
+                    (has_local_files, RESCHEDULE_LEVEL),
                     (has_data, DATA_LEVEL),
                     (has_handover, ANONYMOUS_VOLUMES_LEVEL),
                     (has_probe, RELEASE_RUNS_LEVEL),

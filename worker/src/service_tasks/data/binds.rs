@@ -1,107 +1,178 @@
-//! Finds out which of a container's bind mounts have data on this host's own disks.
+//! Finds out whether a bind mount has data on this host's own disks, and keeps the fingerprint of that data current.
 
-use super::probe::{FoundPath, look_at_path};
-use std::path::PathBuf;
-use std::time::Duration;
+use super::poller::{LONGEST_PAUSE, Poller, Results, SHORTEST_PAUSE, pause_after};
+use super::probe::{FoundPath, HostPath};
+use std::io;
+use std::sync::Arc;
+use std::time::Instant;
+use swarm_archive::Outline;
+use swarm_model::LocalBind;
 use swarm_services::GuardedBind;
-use tokio::task::{JoinHandle, spawn_blocking};
-use tokio::time::timeout;
-
-/// A share that hangs must not keep the runner from stopping its container.
-const PATH_DEADLINE: Duration = Duration::from_secs(1);
+use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 
 pub(super) struct BindWatch {
-    pub(super) bind: GuardedBind,
-    /// The engine's root directory.
-    root: PathBuf,
-    /// A look that has missed its deadline. It keeps its thread, so no other one begins.
-    late: Option<JoinHandle<Option<FoundPath>>>,
-    found: Option<FoundPath>,
+    target: Option<String>,
+    /// Finds `None` while the mount has no local data.
+    poller: Poller<Option<LocalBind>>,
 }
 
 impl BindWatch {
-    pub(super) fn new(bind: GuardedBind, root: PathBuf) -> Self {
-        Self { bind, root, late: None, found: None }
+    /// Calls `note_path` as soon as the path is known to exist.
+    pub(super) fn spawn(
+        bind: GuardedBind,
+        path: HostPath,
+        runner: Arc<Notify>,
+        note_path: impl FnOnce(&GuardedBind) + Send + 'static,
+    ) -> Self {
+        let target = bind.data_target.clone();
+        Self { target, poller: Poller::spawn(runner, |results| poll(bind, path, note_path, results)) }
     }
 
-    /// True if another look would find nothing new.
-    pub(super) fn is_settled(&self) -> bool {
-        self.found.is_some_and(|found| found != FoundPath::EmptyDirectory || self.bind.data_target.is_none())
+    /// The `recorded` mounts keep their data until a look has succeeded.
+    pub(super) fn local_data(&self, recorded: &[LocalBind]) -> Option<LocalBind> {
+        let as_recorded = || recorded.iter().find(|bind| Some(&bind.target) == self.target.as_ref());
+        let without_fingerprint = |bind: &LocalBind| LocalBind { fingerprint: None, ..bind.clone() };
+        self.poller.latest().unwrap_or_else(|| as_recorded().map(without_fingerprint))
     }
+}
 
-    /// Returns true if it has found the path for the first time.
-    pub(super) async fn look(&mut self) -> bool {
-        if self.is_settled() || self.late.as_ref().is_some_and(|late| !late.is_finished()) {
-            return false;
+async fn poll(
+    bind: GuardedBind,
+    path: HostPath,
+    note_path: impl FnOnce(&GuardedBind),
+    results: Results<Option<LocalBind>>,
+) {
+    let mut found = find(&path).await;
+    note_path(&bind);
+    let Some(target) = bind.data_target else { return };
+    while found == FoundPath::EmptyDirectory {
+        results.set(None);
+        sleep(SHORTEST_PAUSE).await;
+        found = find(&path).await;
+    }
+    if found != (FoundPath::WithFiles { is_shared: false }) {
+        return results.set(None);
+    }
+    let report = |fingerprint| results.set(Some(LocalBind { target: target.clone(), fingerprint }));
+    report(None);
+    if bind.may_have_copies {
+        sleep(SHORTEST_PAUSE).await;
+        follow_files(&path, report).await;
+    }
+}
+
+async fn find(path: &HostPath) -> FoundPath {
+    loop {
+        let path = path.clone();
+        if let Ok(Some(found)) = spawn_blocking(move || path.look()).await {
+            return found;
         }
-        let mut looking = self.late.take().unwrap_or_else(|| self.begin());
-        let Ok(result) = timeout(PATH_DEADLINE, &mut looking).await else {
-            self.late = Some(looking);
-            return false;
-        };
-        let Some(found) = result.ok().flatten().filter(|found| *found != FoundPath::Missing) else {
-            return false;
-        };
-        self.found.replace(found).is_none()
+        sleep(SHORTEST_PAUSE).await;
     }
+}
 
-    fn begin(&self) -> JoinHandle<Option<FoundPath>> {
-        let root = self.root.clone();
-        let path = self.bind.path.clone();
-        spawn_blocking(move || look_at_path(&root, &path))
-    }
-
-    /// The path in the container, if the mount has local data. The `recorded` paths stay true until a look has succeeded.
-    pub(super) fn local_target(&self, recorded: &[String]) -> Option<String> {
-        let target = self.bind.data_target.as_ref()?;
-        let is_local = match self.found {
-            Some(found) => found == FoundPath::WithFiles { is_shared: false },
-            None => recorded.contains(target),
+/// Files that keep changing have no fingerprint, so they are not read again and again, and the task's status stays as it is.
+async fn follow_files(path: &HostPath, report: impl Fn(Option<u64>)) {
+    let mut last = None;
+    let mut is_reported = false;
+    loop {
+        let began = Instant::now();
+        let Some(outline) = blocking(path, HostPath::outline).await.transpose() else { return report(None) };
+        let outline = outline.ok();
+        let pause = pause_after(began.elapsed());
+        let before = last.replace(outline).unwrap_or(outline);
+        let Some(outline) = outline.filter(|outline| before == Some(*outline)) else {
+            is_reported = false;
+            report(None);
+            sleep(LONGEST_PAUSE).await;
+            continue;
         };
-        is_local.then(|| target.clone())
+        if !is_reported {
+            is_reported = true;
+            report(fingerprint(path, outline).await);
+        }
+        sleep(pause).await;
     }
+}
+
+async fn fingerprint(path: &HostPath, outline: Outline) -> Option<u64> {
+    blocking(path, move |path| path.fingerprint(outline)).await.ok().flatten()
+}
+
+async fn blocking<T: Send + 'static>(
+    path: &HostPath,
+    look: impl FnOnce(&HostPath) -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    let path = path.clone();
+    spawn_blocking(move || look(&path)).await?
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
     use std::path::Path;
+    use tokio::time::timeout;
 
-    fn watch(root: &Path) -> BindWatch {
-        let data_target = Some("/data".to_owned());
-        BindWatch::new(
-            GuardedBind { path: "/".into(), is_created: true, is_writable: true, data_target },
-            root.into(),
-        )
+    struct Watched {
+        watch: BindWatch,
+        runner: Arc<Notify>,
     }
 
-    #[tokio::test]
+    impl Watched {
+        fn new(root: &Path, may_have_copies: bool) -> Self {
+            let bind = GuardedBind {
+                path: "/".into(),
+                is_created: true,
+                is_writable: true,
+                data_target: Some("/data".into()),
+                may_have_copies,
+            };
+            let runner = Arc::new(Notify::new());
+            let path = HostPath::new(root.into(), &bind.path);
+            Self { watch: BindWatch::spawn(bind, path, runner.clone(), |_| ()), runner }
+        }
+
+        async fn next(&self) -> Option<LocalBind> {
+            timeout(10 * LONGEST_PAUSE, self.runner.notified()).await.expect("a result has changed");
+            self.watch.local_data(&[])
+        }
+    }
+
+    fn data(fingerprint: Option<u64>) -> Option<LocalBind> {
+        Some(LocalBind { target: "/data".into(), fingerprint })
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn directory_has_data_from_its_first_file() {
         let root = tempfile::tempdir().unwrap();
-        let mut watch = watch(root.path());
-        while !watch.look().await {
-            tokio::task::yield_now().await;
-        }
-        assert_eq!(watch.local_target(&["/data".into()]), None);
-        std::fs::write(root.path().join("upload"), "").unwrap();
-        while !watch.is_settled() {
-            assert!(!watch.look().await, "the path was known");
-            tokio::task::yield_now().await;
-        }
-        assert_eq!(watch.local_target(&[]).as_deref(), Some("/data"));
+        let watched = Watched::new(root.path(), false);
+        assert_eq!(watched.next().await, None);
+        fs::write(root.path().join("upload"), "").unwrap();
+        assert_eq!(watched.next().await, data(None));
+        sleep(LONGEST_PAUSE).await;
+        assert_eq!(watched.watch.local_data(&[]), data(None));
     }
 
-    #[tokio::test]
-    async fn slow_path_keeps_its_record_until_its_result_arrives() {
-        let mut watch = watch(Path::new("/no/such/root"));
-        let (result, arrival) = tokio::sync::oneshot::channel();
-        watch.late = Some(tokio::spawn(async { arrival.await.ok() }));
-        assert!(!watch.look().await);
-        assert_eq!(watch.local_target(&[]), None);
-        assert!(watch.local_target(&["/data".into()]).is_some());
-        result.send(FoundPath::WithFiles { is_shared: true }).unwrap();
-        tokio::task::yield_now().await;
-        assert!(watch.look().await);
-        assert_eq!(watch.local_target(&["/data".into()]), None);
+    #[tokio::test(start_paused = true)]
+    async fn change_withdraws_the_fingerprint_until_the_files_rest() {
+        let root = tempfile::tempdir().unwrap();
+        fs::write(root.path().join("index"), "one").unwrap();
+        let watched = Watched::new(root.path(), true);
+        assert_eq!(watched.next().await, data(None));
+        let first = watched.next().await.unwrap().fingerprint.unwrap();
+        fs::write(root.path().join("upload"), "").unwrap();
+        assert_eq!(watched.next().await, data(None));
+        assert_ne!(watched.next().await.unwrap().fingerprint.unwrap(), first);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn path_that_cannot_be_examined_keeps_its_record() {
+        let watched = Watched::new(Path::new("/no/such/root"), true);
+        sleep(LONGEST_PAUSE).await;
+        assert_eq!(watched.watch.local_data(&[]), None);
+        assert_eq!(watched.watch.local_data(&Vec::from_iter(data(Some(1)))), data(None));
     }
 }

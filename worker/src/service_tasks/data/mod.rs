@@ -3,6 +3,7 @@
 
 mod anonymous;
 mod binds;
+mod poller;
 pub(super) mod probe;
 mod removal;
 mod watch;

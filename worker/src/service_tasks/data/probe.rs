@@ -1,17 +1,18 @@
 //! Looks at volumes and host paths as the engine sees them.
 
-use rustix::fs::{Dir, FileType, Mode, OFlags, ResolveFlags, fstat, openat, openat2};
+use rustix::fs::{Dir, Mode, OFlags, ResolveFlags, openat, openat2};
 use rustix::io::Errno;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
+use swarm_archive::Outline;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
 use swarm_netns::file_system_type;
-use swarm_services::{DirectoryId, FoundVolume, is_shared_file_system};
+use swarm_services::{DirectoryId, FoundVolume, is_shared_file_system, may_differ_in_copies};
 use tokio::task::spawn_blocking;
 
 pub(super) async fn volume(docker: &DockerClient, name: &str) -> Result<FoundVolume, DockerError> {
@@ -39,38 +40,69 @@ fn look_into(directory: &Path) -> io::Result<FoundVolume> {
 
 /// `None` if this daemon cannot tell. Like the engine, it waits for a network file system that hangs.
 pub(super) async fn path_exists(docker: &DockerClient, path: &str) -> Option<bool> {
-    let (root, path) = (docker.engine_path(Path::new("/")).ok()?, path.to_owned());
-    spawn_blocking(move || exists_in(&root, &path)).await.ok()?
+    let path = HostPath::new(docker.engine_path(Path::new("/")).ok()?, path);
+    spawn_blocking(move || path.exists()).await.ok()?
 }
 
-/// The result of looking up the source of a bind mount.
+/// The source of a bind mount. Each method opens it again, so that its disk can be unmounted, and blocks while a share hangs.
+#[derive(Clone)]
+pub(crate) struct HostPath {
+    /// `/proc/PID/root`, or `/` for this process.
+    root: PathBuf,
+    path: String,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FoundPath {
-    Missing,
+pub(super) enum FoundPath {
     File,
     EmptyDirectory,
     WithFiles { is_shared: bool },
 }
 
-/// `root`: `/proc/PID/root`, or `/` for this process. `None` if this daemon cannot tell. Blocks while a network file system hangs.
-pub(crate) fn look_at_path(root: &Path, path: &str) -> Option<FoundPath> {
-    let opened = match open_in(&File::open(root).ok()?, path) {
-        Ok(opened) => opened,
-        Err(e) => return (e == Errno::NOENT).then_some(FoundPath::Missing),
-    };
-    let stat = fstat(&opened).ok()?;
-    if !FileType::from_raw_mode(stat.st_mode).is_dir() {
-        return Some(FoundPath::File);
+impl HostPath {
+    pub(crate) fn new(root: PathBuf, path: &str) -> Self {
+        Self { root, path: path.into() }
     }
-    if is_empty(&opened) == Ok(true) {
-        return Some(FoundPath::EmptyDirectory);
+
+    /// `None` if this daemon cannot tell.
+    pub(crate) fn exists(&self) -> Option<bool> {
+        match open_in(&File::open(&self.root).ok()?, &self.path) {
+            Ok(_) => Some(true),
+            Err(Errno::NOENT) => Some(false),
+            Err(_) => None,
+        }
     }
-    // The subvolumes of btrfs have devices that are not in the table.
-    let kind = file_system_type(root.parent().unwrap_or(Path::new("/proc/self")), stat.st_dev);
-    Some(FoundPath::WithFiles { is_shared: kind.is_some_and(|kind| is_shared_file_system(&kind)) })
+
+    /// `None` if the path is missing, or this daemon cannot tell.
+    pub(super) fn look(&self) -> Option<FoundPath> {
+        let opened = self.open().ok()?;
+        let metadata = opened.metadata().ok()?;
+        if !metadata.is_dir() {
+            return Some(FoundPath::File);
+        }
+        if is_empty(&opened) == Ok(true) {
+            return Some(FoundPath::EmptyDirectory);
+        }
+        // The subvolumes of btrfs have devices that are not in the table.
+        let kind = file_system_type(self.root.parent().unwrap_or(Path::new("/proc/self")), metadata.dev());
+        Some(FoundPath::WithFiles { is_shared: kind.is_some_and(|kind| is_shared_file_system(&kind)) })
+    }
+
+    /// `None` if the directory cannot be compared with copies.
+    pub(crate) fn outline(&self) -> io::Result<Option<Outline>> {
+        Outline::of(&self.open()?, may_differ_in_copies)
+    }
+
+    pub(crate) fn fingerprint(&self, outline: Outline) -> io::Result<Option<u64>> {
+        outline.fingerprint(&self.open()?, may_differ_in_copies)
+    }
+
+    fn open(&self) -> io::Result<File> {
+        Ok(open_in(&File::open(&self.root)?, &self.path)?.into())
+    }
 }
 
-fn is_empty(directory: &OwnedFd) -> Result<bool, Errno> {
+fn is_empty(directory: &File) -> Result<bool, Errno> {
     let entries = Dir::new(openat(directory, ".", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())?)?;
     for entry in entries {
         if !matches!(entry?.file_name().to_bytes(), b"." | b"..") {
@@ -78,14 +110,6 @@ fn is_empty(directory: &OwnedFd) -> Result<bool, Errno> {
         }
     }
     Ok(true)
-}
-
-fn exists_in(root: &Path, path: &str) -> Option<bool> {
-    match open_in(&File::open(root).ok()?, path) {
-        Ok(_) => Some(true),
-        Err(Errno::NOENT) => Some(false),
-        Err(_) => None,
-    }
 }
 
 fn open_in(root: &File, path: &str) -> Result<OwnedFd, Errno> {
@@ -107,7 +131,10 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         fs::create_dir(root.path().join("only-here")).unwrap();
         std::os::unix::fs::symlink("/only-here", root.path().join("link")).unwrap();
-        assert_eq!(["/link", "/etc"].map(|path| exists_in(root.path(), path)), [Some(true), Some(false)]);
+        assert_eq!(
+            ["/link", "/etc"].map(|path| HostPath::new(root.path().into(), path).exists()),
+            [Some(true), Some(false)]
+        );
     }
 
     #[test]
@@ -115,9 +142,9 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         fs::create_dir_all(root.path().join("srv/empty")).unwrap();
         fs::write(root.path().join("srv/file"), "").unwrap();
-        let found =
-            ["/none", "/srv/file", "/srv/empty", "/srv"].map(|path| look_at_path(root.path(), path).unwrap());
+        let found = ["/none", "/srv/file", "/srv/empty", "/srv"]
+            .map(|path| HostPath::new(root.path().into(), path).look());
         let local = FoundPath::WithFiles { is_shared: false };
-        assert_eq!(found, [FoundPath::Missing, FoundPath::File, FoundPath::EmptyDirectory, local]);
+        assert_eq!(found, [None, Some(FoundPath::File), Some(FoundPath::EmptyDirectory), Some(local)]);
     }
 }

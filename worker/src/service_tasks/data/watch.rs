@@ -1,20 +1,22 @@
 //! Notes the data that a task's container has. No event says that a volume or a directory has got its first file, so empty ones are polled.
 
-use super::anonymous::{find_notices, has_only_image_files};
+use super::anonymous::{find_notices, has_only_image_files, poll_unchanged};
 use super::binds::BindWatch;
-use super::probe;
+use super::poller::{LONGEST_PAUSE, Poller};
+use super::probe::{self, HostPath};
 use crate::context::WorkerContext;
 use crate::service_tasks::start::this_host;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::api::ContainerDetails;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
 use swarm_model::{AnonymousVolume, AssignedTask, DataStatus};
-use swarm_services::{FoundVolume, GuardedMounts};
+use swarm_services::{FoundVolume, GuardedBind, GuardedMounts};
+use tokio::sync::Notify;
 
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(in crate::service_tasks) struct DataWatch {
@@ -22,10 +24,12 @@ pub(in crate::service_tasks) struct DataWatch {
     /// The volumes that have had no files so far.
     empty: Vec<Watched>,
     binds: Vec<BindWatch>,
+    /// Finds the `unchanged_paths` among the anonymous volumes with files.
+    unchanged: Option<Poller<Vec<String>>>,
     found: DataStatus,
     /// The container had exited at the last observation.
     has_exited: bool,
-    /// `None` if no mount can get its first file.
+    /// `None` if no volume can get its first file.
     pause: Option<Duration>,
 }
 
@@ -44,14 +48,14 @@ impl DataWatch {
     /// Returns what the task's status says about the container's anonymous volumes and bind mounts.
     pub(in crate::service_tasks) async fn observe(
         &mut self,
-        host: &WorkerContext,
+        host: &Arc<WorkerContext>,
         docker: &DockerClient,
         task: &AssignedTask,
         container: &ContainerDetails,
     ) -> DataStatus {
         // Each ended task in the history has a runner too, and its volumes may be another task's by now.
         if task.status.state.is_final() {
-            self.pause = None;
+            *self = Self::default();
             return task.status.data.clone();
         }
         if self.container != container.id {
@@ -64,15 +68,11 @@ impl DataWatch {
                 ..DataStatus::default()
             };
             let empty = named.chain(anonymous.into_iter().map(Watched::Anonymous)).collect();
-            let root = docker.engine_path(Path::new("/")).ok();
-            let binds = mounts
-                .binds
-                .into_iter()
-                .filter_map(|bind| Some(BindWatch::new(bind, root.clone()?)))
-                .collect();
+            let binds =
+                mounts.binds.into_iter().filter_map(|bind| watch_bind(host, docker, task, bind)).collect();
             *self = Self { container: container.id.clone(), empty, binds, found, ..Self::default() };
         }
-        self.observe_binds(host, task).await;
+        let with_files_before = self.found.anonymous_volumes.len();
         for volume in std::mem::take(&mut self.empty) {
             // An error of the engine must not keep the runner from its next step.
             if self.is_still_empty(host, docker, &volume).await.unwrap_or(true) {
@@ -80,11 +80,18 @@ impl DataWatch {
             }
         }
         let longer = self.pause.map_or(FIRST_PAUSE, |pause| (pause * 2).min(LONGEST_PAUSE));
-        let may_change = !self.empty.is_empty() || !self.binds.iter().all(BindWatch::is_settled);
-        self.pause = (container.state.running && may_change).then_some(longer);
+        self.pause = (container.state.running && !self.empty.is_empty()).then_some(longer);
         self.found.anonymous_paths.sort();
         self.found.anonymous_volumes.sort_by(|a, b| a.target.cmp(&b.target));
-        // Listing a whole `node_modules` is too costly to repeat while the container runs.
+        if self.found.anonymous_volumes.len() > with_files_before {
+            let volumes = self.found.anonymous_volumes.clone();
+            let poll = |results| poll_unchanged(host.clone(), docker.clone(), volumes, results);
+            self.unchanged = Some(Poller::spawn(runner_of(host, task), poll));
+        }
+        self.found.unchanged_paths = self.unchanged.as_ref().and_then(Poller::latest).unwrap_or_default();
+        let recorded = &task.status.data.local_binds;
+        self.found.local_binds = self.binds.iter().filter_map(|watch| watch.local_data(recorded)).collect();
+        // A rollback relies on this result, so it must not be older than the container's last write.
         let has_exited = !container.state.running;
         if has_exited != self.has_exited {
             self.found.has_only_image_files =
@@ -92,16 +99,6 @@ impl DataWatch {
             self.has_exited = has_exited;
         }
         self.found.clone()
-    }
-
-    async fn observe_binds(&mut self, host: &WorkerContext, task: &AssignedTask) {
-        for watch in &mut self.binds {
-            if watch.look().await {
-                host.task_board.seen_data.change(|seen| seen.note_bind(task, &watch.bind));
-            }
-        }
-        let recorded = &task.status.data.local_binds;
-        self.found.local_binds = self.binds.iter().filter_map(|watch| watch.local_target(recorded)).collect();
     }
 
     async fn is_still_empty(
@@ -123,6 +120,27 @@ impl DataWatch {
         }
         Ok(false)
     }
+}
+
+fn watch_bind(
+    host: &Arc<WorkerContext>,
+    docker: &DockerClient,
+    task: &AssignedTask,
+    bind: GuardedBind,
+) -> Option<BindWatch> {
+    let path = HostPath::new(docker.engine_path(Path::new("/")).ok()?, &bind.path);
+    let runner = runner_of(host, task);
+    let host = host.clone();
+    let task = task.clone();
+    Some(BindWatch::spawn(bind, path, runner, move |bind| note_bind(&host, &task, bind)))
+}
+
+fn note_bind(host: &WorkerContext, task: &AssignedTask, bind: &GuardedBind) {
+    host.task_board.seen_data.change(|seen| seen.note_bind(task, bind));
+}
+
+fn runner_of(host: &WorkerContext, task: &AssignedTask) -> Arc<Notify> {
+    host.task_board.with(task.id, |known| known.container_changed.clone())
 }
 
 fn anonymous_volumes(container: &ContainerDetails) -> Vec<AnonymousVolume> {

@@ -7,13 +7,11 @@ mod buildx;
 mod built;
 mod check;
 mod commit;
-mod copied_directories;
 mod data;
 mod deployed;
 mod drive;
 mod identity_files;
 mod invocation;
-mod node_paths;
 mod notices;
 mod project_files;
 mod record;
@@ -97,7 +95,6 @@ impl<'d> Deploy<'d> {
         check_scope(client, &args.stack, &stack, &cluster).await?;
         let files =
             project_files::pack(client, &cluster, &args.stack, &mut stack, target.is_remote()).await?;
-        copied_directories::require(client, &cluster, &mut stack).await?;
         // An older manager would store the labels, and update all tasks without running a step.
         if stack.has_gates() {
             level::require(client, RELEASES_LEVEL, "deploying with `pre_start` or `x-canary`").await?;

@@ -8,7 +8,7 @@ mod slot;
 mod upkeep;
 
 pub(crate) use report::kept_volumes;
-pub(super) use report::{find_notices, has_only_image_files};
+pub(super) use report::{find_notices, has_only_image_files, poll_unchanged};
 pub(in crate::service_tasks) use upkeep::{adopt_volumes, keep_tidying_volumes};
 
 use crate::context::WorkerContext;

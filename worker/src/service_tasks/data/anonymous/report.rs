@@ -2,14 +2,16 @@
 
 use super::slot::has_own_files;
 use crate::context::WorkerContext;
+use crate::service_tasks::data::poller::{Results, SHORTEST_PAUSE, pause_after};
 use crate::service_tasks::start::this_host;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::client::DockerClient;
 use swarm_model::{AnonymousVolume, AssignedTask, VolumeNotice, VolumeNoticeKind};
 use swarm_proto::v1::KeptVolume;
-use swarm_services::{SlotVolume, VolumeRole, hidden_volumes};
-use tokio::time::{Instant, timeout_at};
+use swarm_services::{SlotVolume, VolumeRole, hidden_volumes, is_scratch};
+use tokio::time::{Instant, sleep, timeout_at};
 
 const MAX_REPORTED_VOLUMES: usize = 1000;
 
@@ -51,6 +53,28 @@ pub(in crate::service_tasks::data) async fn has_only_image_files(
         }
     }
     !volumes.is_empty()
+}
+
+/// Keeps finding the paths whose volumes have only the image's files. A volume that has had others is not listed again.
+pub(in crate::service_tasks::data) async fn poll_unchanged(
+    host: Arc<WorkerContext>,
+    docker: DockerClient,
+    mut unchanged: Vec<AnonymousVolume>,
+    results: Results<Vec<String>>,
+) {
+    unchanged.retain(|volume| !is_scratch(&volume.target));
+    let mut pause = SHORTEST_PAUSE;
+    while !unchanged.is_empty() {
+        sleep(pause).await;
+        let began = Instant::now();
+        for volume in std::mem::take(&mut unchanged) {
+            if has_only_image_files(&host, &docker, std::slice::from_ref(&volume)).await {
+                unchanged.push(volume);
+            }
+        }
+        results.set(unchanged.iter().map(|volume| volume.target.clone()).collect());
+        pause = pause_after(began.elapsed());
+    }
 }
 
 /// Leaves out those that the engine reports as deleted in time.

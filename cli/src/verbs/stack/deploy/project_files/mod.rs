@@ -1,16 +1,17 @@
 //! Ships the files and directories of the project that services mount. `swarm_stack::project_mounts` decides which.
 
+mod node_paths;
 mod shipment;
 
 pub use shipment::Shipment;
 
-use super::node_paths::NodePaths;
 use crate::client::{Client, call};
 use crate::error::CliError;
 use crate::stdio::say;
 use crate::verbs::service::spec_of;
 use crate::verbs::stack::cluster::Cluster;
 use crate::verbs::stack::read::report;
+use node_paths::NodePaths;
 use std::io::ErrorKind;
 use swarm_model::PROJECT_FILES_LEVEL;
 use swarm_proto::v1;
@@ -33,9 +34,8 @@ pub async fn pack(
     let overview = call(client.control().get_cluster(v1::GetClusterRequest {})).await?;
     let is_deployer = !overview.deployer_stack.is_empty();
     let has_level = overview.cluster.unwrap_or_default().feature_level >= PROJECT_FILES_LEVEL;
-    let paths = mounts.iter().map(|mount| mount.path.absolute.clone()).collect();
     // A deployer may not mount the paths of nodes.
-    let nodes = if is_deployer { NodePaths::default() } else { NodePaths::ask(client, paths).await? };
+    let nodes = if is_deployer { NodePaths::default() } else { NodePaths::ask(client, &mounts).await? };
     let mut problems = Vec::new();
     for mount in &mounts {
         if is_deployer && !has_level {

@@ -1,4 +1,4 @@
-//! Asks the nodes which paths they have.
+//! Asks the nodes which of the client's paths they have too.
 
 use crate::client::{Client, call};
 use crate::error::CliError;
@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{Constraint, Node, NodeId, NodeState, PROJECT_FILES_LEVEL};
 use swarm_proto::v1::control_client::ControlClient;
 use swarm_proto::v1::{self, answer, question};
-use swarm_stack::StackService;
 use swarm_stack::project_mounts::{OnNodes, ProjectMount};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
@@ -20,9 +19,10 @@ pub struct NodePaths {
 }
 
 impl NodePaths {
-    pub async fn ask(client: &Client, paths: BTreeSet<String>) -> Result<Self, CliError> {
+    pub async fn ask(client: &Client, mounts: &[ProjectMount<'_>]) -> Result<Self, CliError> {
         let nodes: Vec<Node> =
             client.nodes().await?.into_iter().filter_map(|node| node.try_into().ok()).collect();
+        let paths: BTreeSet<String> = mounts.iter().map(|mount| mount.path.absolute.clone()).collect();
         let request = v1::FindPaths { paths: paths.into_iter().collect() };
         let asked: Vec<&Node> = nodes.iter().filter(|node| can_respond(node)).collect();
         let mut found = BTreeMap::new();
@@ -36,7 +36,7 @@ impl NodePaths {
 
     /// True if none of the service's nodes could mount shipped files.
     pub fn are_too_old(&self, mount: &ProjectMount<'_>) -> bool {
-        let levels = self.allowed(mount.service).filter(|node| takes_tasks(node)).map(|node| node.features);
+        let levels = self.allowed(mount).filter(|node| takes_tasks(node)).map(|node| node.features);
         levels.max().is_some_and(|level| level < PROJECT_FILES_LEVEL)
     }
 
@@ -44,7 +44,7 @@ impl NodePaths {
     pub fn count(&self, mount: &ProjectMount<'_>) -> OnNodes {
         let path = &mount.path.absolute;
         let mut count = OnNodes::default();
-        for node in self.allowed(mount.service) {
+        for node in self.allowed(mount) {
             match self.found.get(&node.id) {
                 Some(found) if found.present.contains(path) => count.present += 1,
                 Some(found) if found.absent.contains(path) => count.absent += usize::from(takes_tasks(node)),
@@ -54,15 +54,8 @@ impl NodePaths {
         count
     }
 
-    /// True if the service can run on several nodes, and each has files at the path.
-    pub fn is_on_every_node(&self, service: &StackService, path: &String) -> bool {
-        let nodes = Vec::from_iter(self.allowed(service).filter(|node| takes_tasks(node)));
-        let mut found = nodes.iter().map(|node| self.found.get(&node.id));
-        nodes.len() > 1 && found.all(|found| found.is_some_and(|found| found.with_files.contains(path)))
-    }
-
-    fn allowed(&self, service: &StackService) -> impl Iterator<Item = &Node> {
-        let texts = &service.spec.task.placement.constraints;
+    fn allowed(&self, mount: &ProjectMount<'_>) -> impl Iterator<Item = &Node> {
+        let texts = &mount.service.spec.task.placement.constraints;
         let constraints: Vec<Constraint> = texts.iter().filter_map(|text| text.parse().ok()).collect();
         self.nodes.iter().filter(move |node| constraints.iter().all(|constraint| constraint.allows(node)))
     }
