@@ -75,7 +75,7 @@ impl HostLossFacts {
                 "take down these services until it is back or their volumes are restored"
             }
             Recovery::WaitsForLocalData => {
-                "take down these services until it is back, if only it has the files in their bind mounts or anonymous volumes"
+                "take down these services until it is back, unless another node has the files in their bind mounts or anonymous volumes"
             }
             Recovery::NoOtherNode => "take down these services, which could not start on another node",
             Recovery::Rescheduled => "interrupt these services until they have started on another node",

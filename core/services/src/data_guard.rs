@@ -40,8 +40,8 @@ pub struct GuardedBind {
     pub is_writable: bool,
     /// The path in the container. `None` unless [`Mount::may_keep_data`].
     pub data_target: Option<String>,
-    /// True if the task could continue on another node that has the same files. A database could not, because it has written too
-    /// recently for any comparison.
+    /// True if the task could continue on another node that has the same files. A database could not, because a comparison
+    /// may miss its last writes.
     pub may_have_copies: bool,
 }
 
@@ -190,6 +190,19 @@ mod tests {
         let task = AssignedTask { expected_volumes: vec!["data".into()], ..task(&template) };
         let guarded = GuardedMounts::of_task(&task, &host()).unwrap();
         (task, guarded)
+    }
+
+    #[test]
+    fn only_a_replica_that_is_no_database_may_continue_on_a_copy() {
+        let (site, _) = with_mount(r#""Type": "bind", "Source": "/srv""#);
+        let site = AssignedTask { slot: 1, ..site };
+        let database =
+            AssignedTask { template: site.template.replace("/data", "/data/db").into(), ..site.clone() };
+        let job = AssignedTask { is_job: true, ..site.clone() };
+        let global = AssignedTask { slot: 0, ..site.clone() };
+        let guarded =
+            [site, database, job, global].map(|task| GuardedMounts::of_task(&task, &host()).unwrap());
+        assert_eq!(guarded.map(|mounts| mounts.binds[0].may_have_copies), [true, false, false, false]);
     }
 
     #[test]

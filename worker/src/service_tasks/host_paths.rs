@@ -33,7 +33,7 @@ pub(crate) async fn find_copies(
         host.task_board.engine_client().ok_or_else(|| Status::unavailable("this node has no engine"))?;
     let root = docker.engine_path(Path::new("/")).map_err(|e| Status::unavailable(e.to_string()))?;
     for path in request.paths {
-        // The lock outlasts the request, so a share that hangs takes only one thread. No volume has a slash in its name.
+        // The lock outlasts the request, so a share that hangs takes only one thread.
         let lock = host.task_board.volume_locks.lock(&format!("copy/{path}")).await;
         let directory = HostPath::new(root.clone(), &path);
         let reading = spawn_blocking(move || (fingerprint(&directory), lock));

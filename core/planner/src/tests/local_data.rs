@@ -258,6 +258,16 @@ fn loss_of_the_node_with_the_copy_does_not_lead_to_an_empty_one() {
 }
 
 #[test]
+fn report_that_leaves_out_a_bind_mount_has_no_fingerprints() {
+    for (count, fingerprint) in [(8, Some(7)), (9, None)] {
+        let local_binds = vec![LocalBind { target: "/data".into(), fingerprint: Some(7) }; count];
+        let report =
+            DataStatus { local_binds, ..DataStatus::default() }.bounded(swarm_model::RESCHEDULE_LEVEL);
+        assert_eq!(report.local_binds[0].fingerprint, fingerprint);
+    }
+}
+
+#[test]
 fn redis_without_storage_does_not_wait() {
     let mut cluster = with_data(None, DataStatus::default(), &[]);
     cluster.update(1, |spec| spec.template = spec.template.replace("v1", "redis").into());

@@ -4,7 +4,7 @@ use super::poller::{LONGEST_PAUSE, Poller, Results, SHORTEST_PAUSE, pause_after}
 use super::probe::{FoundPath, HostPath};
 use std::io;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use swarm_archive::Outline;
 use swarm_model::LocalBind;
 use swarm_services::GuardedBind;
@@ -75,30 +75,36 @@ async fn find(path: &HostPath) -> FoundPath {
 
 /// Files that keep changing have no fingerprint, so they are not read again and again, and the task's status stays as it is.
 async fn follow_files(path: &HostPath, report: impl Fn(Option<u64>)) {
-    let mut last = None;
-    let mut is_reported = false;
+    let mut rest = Duration::ZERO;
     loop {
-        let began = Instant::now();
-        let Some(outline) = blocking(path, HostPath::outline).await.transpose() else { return report(None) };
-        let outline = outline.ok();
-        let pause = pause_after(began.elapsed());
-        let before = last.replace(outline).unwrap_or(outline);
-        let Some(outline) = outline.filter(|outline| before == Some(*outline)) else {
-            is_reported = false;
-            report(None);
-            sleep(LONGEST_PAUSE).await;
-            continue;
-        };
-        if !is_reported {
-            is_reported = true;
-            report(fingerprint(path, outline).await);
+        let listed = blocking(path, HostPath::outline).await;
+        sleep(rest).await;
+        match listed {
+            Ok(Some(outline)) => report_until_change(path, outline, &report).await,
+            Ok(None) => return,
+            Err(e) => tracing::debug!("cannot list the files of a bind mount: {e}"),
         }
-        sleep(pause).await;
+        rest = LONGEST_PAUSE;
     }
 }
 
-async fn fingerprint(path: &HostPath, outline: Outline) -> Option<u64> {
-    blocking(path, move |path| path.fingerprint(outline)).await.ok().flatten()
+async fn report_until_change(path: &HostPath, outline: Outline, report: &impl Fn(Option<u64>)) {
+    if pause_if_unchanged(path, outline).await.is_none() {
+        return;
+    }
+    let Ok(fingerprint) = blocking(path, move |path| path.fingerprint(outline)).await else { return };
+    while let Some(pause) = pause_if_unchanged(path, outline).await {
+        report(fingerprint);
+        sleep(pause).await;
+    }
+    report(None);
+}
+
+/// The time until the next look. `None` if the files have changed, or cannot be listed.
+async fn pause_if_unchanged(path: &HostPath, outline: Outline) -> Option<Duration> {
+    let began = Instant::now();
+    let current = blocking(path, HostPath::outline).await.ok()??;
+    (current == outline).then(|| pause_after(began.elapsed()))
 }
 
 async fn blocking<T: Send + 'static>(
