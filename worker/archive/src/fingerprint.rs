@@ -2,13 +2,13 @@
 
 use crate::checksum::Checksum;
 use crate::entry::Kind;
+use crate::pack::{open_file, own_kind};
 use crate::version::TreeVersion;
 use crate::walk::{Found, Next, walk_some};
-use rustix::fs::{FileType, Mode, OFlags, openat, readlinkat};
-use std::ffi::OsString;
+use rustix::fs::FileType;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read};
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::ffi::OsStrExt;
 
 const MAX_ENTRIES: usize = 100_000;
 /// The names of a larger directory would take too much memory.
@@ -76,22 +76,16 @@ fn visit_files(
 }
 
 fn add_file(sum: &mut Checksum, found: &Found<'_>, reads_contents: bool) -> io::Result<()> {
-    let size = found.stat.stx_size;
+    let Some(kind) = own_kind(found)? else { return Ok(()) };
     sum.entries += 1;
     sum.add_field(found.path.as_os_str().as_bytes());
-    if found.file_type() == FileType::Symlink {
-        let target = readlinkat(found.parent, found.name, Vec::new())?;
-        sum.add_kind(&Kind::Symlink(OsString::from_vec(target.into_bytes()).into()));
-        return Ok(());
-    }
-    sum.add_kind(&Kind::File { size });
+    sum.add_kind(&kind);
+    let Kind::File { size } = kind else { return Ok(()) };
     if !reads_contents {
         sum.add_data(&found.stat.stx_mtime.tv_sec.to_le_bytes());
         return Ok(());
     }
-    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
-    let mut file =
-        BufReader::new(File::from(openat(found.parent, found.name, flags, Mode::empty())?).take(size));
+    let mut file = BufReader::new(open_file(found)?.take(size));
     while let data @ [_, ..] = file.fill_buf()? {
         let length = data.len();
         sum.add_data(data);

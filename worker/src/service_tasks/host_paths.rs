@@ -31,12 +31,12 @@ pub(crate) async fn find_copies(
     }
     let docker =
         host.task_board.engine_client().ok_or_else(|| Status::unavailable("this node has no engine"))?;
-    let root = docker.engine_path(Path::new("/")).map_err(|e| Status::unavailable(e.to_string()))?;
     for path in request.paths {
         // The lock outlasts the request, so a share that hangs takes only one thread.
         let lock = host.task_board.volume_locks.lock(&format!("copy/{path}")).await;
-        let directory = HostPath::new(root.clone(), &path);
-        let reading = spawn_blocking(move || (fingerprint(&directory), lock));
+        let directory =
+            HostPath::of_engine(&docker, &path).map_err(|e| Status::unavailable(e.to_string()))?;
+        let reading = directory.blocking(move |directory| (fingerprint(directory), lock));
         let (fingerprint, _lock) = reading.await.map_err(|e| Status::internal(e.to_string()))?;
         found.fingerprints.extend(fingerprint.map(|fingerprint| (path, fingerprint)));
     }

@@ -9,7 +9,6 @@ use swarm_archive::Outline;
 use swarm_model::LocalBind;
 use swarm_services::GuardedBind;
 use tokio::sync::Notify;
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 pub(super) struct BindWatch {
@@ -65,8 +64,7 @@ async fn poll(
 
 async fn find(path: &HostPath) -> FoundPath {
     loop {
-        let path = path.clone();
-        if let Ok(Some(found)) = spawn_blocking(move || path.look()).await {
+        if let Ok(Some(found)) = path.blocking(HostPath::look).await {
             return found;
         }
         sleep(SHORTEST_PAUSE).await;
@@ -77,7 +75,7 @@ async fn find(path: &HostPath) -> FoundPath {
 async fn follow_files(path: &HostPath, report: impl Fn(Option<u64>)) {
     let mut rest = Duration::ZERO;
     loop {
-        let listed = blocking(path, HostPath::outline).await;
+        let listed = outline_of(path).await;
         sleep(rest).await;
         match listed {
             Ok(Some(outline)) => report_until_change(path, outline, &report).await,
@@ -92,7 +90,7 @@ async fn report_until_change(path: &HostPath, outline: Outline, report: &impl Fn
     if pause_if_unchanged(path, outline).await.is_none() {
         return;
     }
-    let Ok(fingerprint) = blocking(path, move |path| path.fingerprint(outline)).await else { return };
+    let Ok(Ok(fingerprint)) = path.blocking(move |path| path.fingerprint(outline)).await else { return };
     while let Some(pause) = pause_if_unchanged(path, outline).await {
         report(fingerprint);
         sleep(pause).await;
@@ -103,16 +101,12 @@ async fn report_until_change(path: &HostPath, outline: Outline, report: &impl Fn
 /// The time until the next look. `None` if the files have changed, or cannot be listed.
 async fn pause_if_unchanged(path: &HostPath, outline: Outline) -> Option<Duration> {
     let began = Instant::now();
-    let current = blocking(path, HostPath::outline).await.ok()??;
+    let current = outline_of(path).await.ok()??;
     (current == outline).then(|| pause_after(began.elapsed()))
 }
 
-async fn blocking<T: Send + 'static>(
-    path: &HostPath,
-    look: impl FnOnce(&HostPath) -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    let path = path.clone();
-    spawn_blocking(move || look(&path)).await?
+async fn outline_of(path: &HostPath) -> io::Result<Option<Outline>> {
+    path.blocking(HostPath::outline).await?
 }
 
 #[cfg(test)]

@@ -40,8 +40,7 @@ fn look_into(directory: &Path) -> io::Result<FoundVolume> {
 
 /// `None` if this daemon cannot tell. Like the engine, it waits for a network file system that hangs.
 pub(super) async fn path_exists(docker: &DockerClient, path: &str) -> Option<bool> {
-    let path = HostPath::new(docker.engine_path(Path::new("/")).ok()?, path);
-    spawn_blocking(move || path.exists()).await.ok()?
+    HostPath::of_engine(docker, path).ok()?.blocking(HostPath::exists).await.ok()?
 }
 
 /// The source of a bind mount. Each method opens it again, so that its disk can be unmounted, and blocks while a share hangs.
@@ -62,6 +61,19 @@ pub(super) enum FoundPath {
 impl HostPath {
     pub(crate) fn new(root: PathBuf, path: &str) -> Self {
         Self { root, path: path.into() }
+    }
+
+    pub(crate) fn of_engine(docker: &DockerClient, path: &str) -> Result<Self, DockerError> {
+        Ok(Self::new(docker.engine_path(Path::new("/"))?, path))
+    }
+
+    /// Runs one of the methods below on a thread that may block.
+    pub(crate) async fn blocking<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let path = self.clone();
+        Ok(spawn_blocking(move || look(&path)).await?)
     }
 
     /// `None` if this daemon cannot tell.

@@ -6,7 +6,6 @@ use super::poller::{LONGEST_PAUSE, Poller};
 use super::probe::{self, HostPath};
 use crate::context::WorkerContext;
 use crate::service_tasks::start::this_host;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::api::ContainerDetails;
@@ -128,7 +127,7 @@ fn watch_bind(
     task: &AssignedTask,
     bind: GuardedBind,
 ) -> Option<BindWatch> {
-    let path = HostPath::new(docker.engine_path(Path::new("/")).ok()?, &bind.path);
+    let path = HostPath::of_engine(docker, &bind.path).ok()?;
     let runner = runner_of(host, task);
     let host = host.clone();
     let task = task.clone();
