@@ -9,7 +9,7 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use swarm_model::duration::exact_ms;
-use swarm_model::{Node, NodeState, RESCHEDULE_AFTER_LABEL, Service, Task, parse_reschedule_after};
+use swarm_model::{Node, NodeState, RESCHEDULE_AFTER_LABEL, Service, SlotId, Task, parse_reschedule_after};
 use swarm_services::{LocalData, LocalFiles};
 
 /// Long enough for a server to reboot.
@@ -94,6 +94,13 @@ impl<'v> Patience<'v> {
 /// True if the task would get no replacement after the loss of its host, unless another node has copies of its files.
 pub fn would_wait_for_local_data(service: &Service, task: &Task) -> bool {
     own_wait_ms(service).is_none() && LocalFiles::of(service, task).are_essential()
+}
+
+/// The slot's last task with a container, if the slot may not start without the files on that task's node.
+pub fn awaited_task<'a>(view: &ServiceView<'a>, slot: SlotId) -> Option<&'a Task> {
+    let last = view.last_started(slot)?;
+    (view.suits(view.state.node(&last.node)?) && would_wait_for_local_data(view.service, last))
+        .then_some(last)
 }
 
 fn own_wait_ms(service: &Service) -> Option<u64> {

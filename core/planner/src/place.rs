@@ -7,6 +7,7 @@ use crate::load::Loads;
 use crate::local_data::has_files_beside;
 use crate::lost::is_kept;
 use crate::obstacle::Blocked;
+use crate::patience::awaited_task;
 use crate::room::{ForTask, Room};
 use crate::slots::ServiceView;
 use crate::target::Target;
@@ -212,6 +213,10 @@ impl<'v, 'a> Placer<'v, 'a> {
             || home.is_some_and(|home| home.is_binding)
         {
             return None;
+        }
+        // A task that was placed with a copy would find no files on a third node.
+        if let Some(last) = awaited_task(self.view, target.slot.id) {
+            return self.node_of_old(target, last);
         }
         self.candidates
             .choose_without_failures(target.version, target.spec)

@@ -292,3 +292,19 @@ fn new_fingerprint_does_not_restart_the_waits_for_a_task() {
     let after = cluster.live(1).remove(0);
     assert!(after.status != before.status && after.reported_ms == before.reported_ms);
 }
+
+#[test]
+fn replacement_that_cannot_start_on_the_copy_only_goes_back() {
+    let mut cluster = with_data(created(), bound_at("/data", Some(7)), &[]);
+    let node = cluster.node_of(1);
+    let [with_copy, _] = lose_its_node(&mut cluster);
+    cluster.timers.get_mut(&id(1)).unwrap().copies.note(id(with_copy), [("/srv".into(), 7)].into());
+    cluster.lead();
+    let failing = TaskStatus { state: TaskState::Starting, failures: 9, ..TaskStatus::default() };
+    cluster.report_status(cluster.live_ids()[0], |_| failing);
+    cluster.settle_for_now();
+    assert_eq!(cluster.node_of(1), with_copy);
+    cluster.connect(node);
+    cluster.settle_for_now();
+    assert_eq!(cluster.node_of(1), node);
+}
