@@ -135,6 +135,8 @@ async fn member_with_a_new_address_is_reached_again() {
         until("the moved manager to be heard again", || raft.status().heard.contains(&mover)).await;
         println!("found again after {:?}", begun.elapsed());
         assert_eq!(raft.status().voters[&mover], moved);
+        // Raft publishes the committed members after its reply, and until then a repeat is proposed again.
+        rig.propose(&[leader], b"moved").await;
         // Repeating the change does nothing. Another node ID is rejected.
         let applied = raft.status().applied;
         raft.update_member(mover, moved.clone()).await.unwrap();
