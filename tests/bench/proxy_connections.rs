@@ -1,4 +1,4 @@
-//! Measures the HTTP proxy's memory while it holds as many connections as it allows.
+//! Measures the HTTP proxy's memory while it holds nearly as many connections as it allows.
 
 use crate::h2load::{PROTOCOLS, Protocol};
 use crate::memory_cap::MemoryCap;
@@ -9,7 +9,8 @@ use anyhow::{Result, anyhow, ensure};
 use std::time::Duration;
 use std::{fs, thread};
 
-const CONNECTIONS: usize = 10_000;
+/// At the limit of 10,000, the manager's routine check of the port would evict one of these.
+const CONNECTIONS: usize = 9_950;
 /// 1 GiB, which includes the kernel's memory for the sockets.
 const CAP_MB: f64 = 1074.0;
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,7 +24,7 @@ pub fn rows(place: &Place<'_>, port: u16, pid: i32) -> Result<Vec<Row>> {
         let held = thread::scope(|scope| hold(scope, protocol, place, port))?;
         ensure!(held >= CONNECTIONS, "the proxy held {held} connections at once");
         let peak = memory::peak(pid)?;
-        let what = format!("HTTPS proxy with 10,000 connections, {}: peak memory (RSS)", protocol.name);
+        let what = format!("HTTPS proxy with 9,950 connections, {}: peak memory (RSS)", protocol.name);
         rows.push(Row::new(&what, format!("{peak:.0} MB")));
     }
     Ok(rows)
