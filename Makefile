@@ -4,6 +4,8 @@ SHELL := /bin/bash
 export CARGO_TERM_COLOR ?= auto
 
 PROGRAMS := -p swarmd -p swarmctl -p swarm-cni
+# The packages whose tests also run on a Mac.
+CLIENT := -p swarmctl -p swarm-stack -p swarm-hosts
 
 # Debian packages for `make test`, and the additional ones for `make test-full`.
 PACKAGES := systemd iproute2 nftables iptables iputils-ping procps dnsutils curl wget openssl pebble busybox-static strace e2fsprogs docker.io containernetworking-plugins shellcheck mypy pyflakes3 wireguard-go tcpdump postgresql restic
@@ -124,7 +126,7 @@ endif
 	  $(NEXTEST) nextest run --locked $(SAME_FEATURES) -p $(PACKAGE) $(ONLY)
 
 test-client: ## test only swarmctl; also works on a Mac
-	PROPTEST_RNG_SEED=1 cargo test --locked --no-fail-fast -p swarmctl -p swarm-stack -p swarm-hosts
+	PROPTEST_RNG_SEED=1 cargo test --locked --no-fail-fast $(CLIENT)
 
 test-full: full-packages quick lint-scripts $(NEXTEST) ## also run slow and timed tests, chaos and the demo, with a fresh seed or SEED=n (root)
 	scripts/bpf.sh --build
@@ -148,14 +150,14 @@ test-vm: build ## test WireGuard and IPsec in virtual machines (root, twenty min
 	bash tests/vm/run.sh
 
 test-arm64: ## build for ARM64 Linux, and run the unit tests under qemu-user (root)
-	scripts/cross.sh arm64
+	scripts/test-arm64.sh
 
 test-arm64-cluster: build ## join an emulated ARM64 machine to two x86-64 hosts (root, five minutes after the builds)
 	MACHINE=aarch64 python3 -B deploy/package/build.py package deb
 	bash tests/vm/arm64.sh
 
-build-macos: ## build swarmctl for macOS on Apple silicon, without running it (needs zig)
-	scripts/cross.sh macos
+build-macos: ## build swarmctl and its tests for macOS on Apple silicon, without running them
+	python3 -B deploy/package/build.py macos --all-targets $(CLIENT)
 
 bench-vm: build bench-packages ## measure encryption in virtual machines: make bench-vm PAIRS=5 ROTATIONS=100 (root, half an hour)
 	bash tests/vm/bench-tunnels.sh

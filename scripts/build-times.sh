@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures how long builds and tests take in a fresh clone with an empty cargo home. Prints
 # the results with their goals as rows of a table. Run nothing else on the machine meanwhile.
-#   build-times.sh [COMMAND…]   demo, package, check, test, change (default: all; an hour and a half on two cores)
+#   build-times.sh [COMMAND…]   package, check, demo (which includes `make test`), change (default: all; an hour and a half on two cores)
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source=$PWD
@@ -26,25 +26,29 @@ timed() {
   echo "| $name | $((took / 60)) min $((took % 60)) s | ≤ $goal |"
 }
 
-[ $# -gt 0 ] || set -- demo package check test change
+[ $# -gt 0 ] || set -- package check demo change
 for command; do
   case $command in
-    demo | check | test)
+    demo)
       fresh
-      declare -A goal=([demo]=8 [check]=8 [test]=15)
-      timed "\`make $command\`" "${goal[$command]} min" make "$command"
+      timed '`make demo`' '8 min' make demo
+      timed '`make test`, after `make demo`' '15 min' make test
+      ;;
+    check)
+      fresh
+      timed '`make check`' '8 min' make check
       ;;
     package)
       fresh
       timed '`make package`' '12 min' make package
       ;;
     change)
-      # Uses the clone of `check` or `test`, where everything is built already.
+      # Uses the clone of `check` or `demo`, where everything is built already.
       [ -d "$dir/clone/target/debug" ] || { fresh; make check >"$dir/log" 2>&1; }
       make test-one PACKAGE=swarm-manager >"$dir/log" 2>&1
       sed -i 's/the cluster has no leader/this cluster has no leader/' manager/src/consensus/propose.rs
       timed 'one line of `manager` changed: its own tests built and run' '60 s' make test-one PACKAGE=swarm-manager
       ;;
-    *) echo "build-times: $command is not demo, package, check, test or change" >&2; exit 2 ;;
+    *) echo "build-times: $command is not package, check, demo or change" >&2; exit 2 ;;
   esac
 done

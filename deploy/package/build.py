@@ -1,8 +1,9 @@
-"""Carries out `make package`, `make dist` and `make install`. docs/development/packaging.md lists their variables.
+"""Carries out `make package`, `make dist`, `make install` and `make build-macos`. docs/development/packaging.md lists their variables.
 
     build.py package [deb] [rpm] [tar]   writes the servers' packages to target/package
     build.py dist                        adds this build to the release in target/dist, whose address will be $URL
     build.py install                     makes a release in a temporary directory, and runs its script
+    build.py macos CARGO_OPTION…         compiles for Apple silicon on another machine
 """
 from __future__ import annotations
 
@@ -78,6 +79,8 @@ def main(arguments: list[str], work: Path) -> None:
         dist(work)
     elif arguments == ["install"]:
         install(work)
+    elif arguments[:1] == ["macos"]:
+        programs.compile_for_macos(arguments[1:])
     else:
         sys.exit(__doc__)
 

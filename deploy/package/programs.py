@@ -100,14 +100,27 @@ def compile_client() -> Path:
     return TARGET / "release/swarmctl"
 
 
+def compile_with_zig(zigbuild: Path, target: str, options: list[str]) -> None:
+    env = {"PYTHONPATH": str(zigbuild), "CARGO_ZIGBUILD_PYTHON_PATH": sys.executable, **commit_variable()}
+    output(zigbuild / "bin/cargo-zigbuild", "zigbuild", f"--target={target}", *options, env=env)
+
+
+def compile_for_macos(options: list[str]) -> None:
+    """zig has the headers and symbols of Apple's C library, so this needs no SDK, although rustc warns that it finds none."""
+    triple = "aarch64-apple-darwin"
+    tools.require_target(triple)
+    zigbuild = tools.install_zigbuild()
+    if not zigbuild:
+        raise Failure("compiling for macOS needs cargo-zigbuild, which pip cannot install")
+    compile_with_zig(zigbuild, triple, ["--locked", *options])
+
+
 def compile_for(machine: str) -> Path:
     options = ["--release", "--locked", *(f"--package={name}" for name in NAMES)]
     triple = linux_triple(machine)
     tools.require_target(triple)
-    zigbuild = tools.install_zigbuild()
-    if zigbuild:
-        env = {"PYTHONPATH": str(zigbuild), "CARGO_ZIGBUILD_PYTHON_PATH": sys.executable, **commit_variable()}
-        output(zigbuild / "bin/cargo-zigbuild", "zigbuild", f"--target={triple}.{GLIBC}", *options, env=env)
+    if zigbuild := tools.install_zigbuild():
+        compile_with_zig(zigbuild, f"{triple}.{GLIBC}", options)
         return TARGET / triple / "release"
     if not runs_here(machine):
         raise Failure(f"compiling for {machine} Linux needs cargo-zigbuild, which pip cannot install; that takes pip, and Linux or macOS 13")

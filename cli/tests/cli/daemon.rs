@@ -165,6 +165,7 @@ impl Daemon {
     }
 
     /// Sets the sandbox that `run` creates and `exec` enters.
+    #[cfg(target_os = "linux")]
     pub fn set_sandbox(&self, sandbox: v1::Sandbox) {
         self.state.lock().unwrap().sandbox = Some(sandbox);
     }
