@@ -146,7 +146,7 @@ fuzz: $(FUZZ) ## look for input that breaks a parser: make fuzz MINUTES=10 FUZZ_
 # Installs QEMU and unpacks a Debian kernel, which only the virtual machines boot. Not part of `test`, because emulation
 # in software takes too long for every change.
 test-vm: build ## test WireGuard and IPsec in virtual machines (root, twenty minutes)
-	cargo test --locked --workspace --no-run --test kernel
+	scripts/clippy.sh cargo test --locked --workspace --no-run --test kernel
 	bash tests/vm/run.sh
 
 test-arm64: ## build for ARM64 Linux, and run the unit tests under qemu-user (root)

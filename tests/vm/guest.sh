@@ -33,4 +33,6 @@ check "the sandbox reaches the guest by name" swarmctl exec beside -- ping -c 2 
 beside=$(swarmctl exec beside -- ip -4 -o addr show eth0 | sed -n 's/.* inet \([0-9.]*\).*/\1/p')
 check "the guest cannot send from another address" not on 1 "ip addr add 10.0.1.99/24 dev eth0; ping -c 1 -W 1 -I 10.0.1.99 $beside"
 check "the guest's own address still works" on 1 "ping -c 1 -W 2 $beside"
+# A sandbox outlives its daemon.
+swarmctl sandbox rm --force beside >/dev/null
 exit $FAILED
