@@ -9,8 +9,6 @@ CLIENT := -p swarmctl -p swarm-stack -p swarm-hosts
 
 # Debian packages for `make test`, and the additional ones for `make test-full`.
 PACKAGES := systemd iproute2 nftables iptables iputils-ping procps dnsutils curl wget openssl pebble busybox-static strace e2fsprogs docker.io containernetworking-plugins shellcheck mypy pyflakes3 wireguard-go tcpdump postgresql restic
-# For the linters of the page of `swarmctl ui`. Node.js from other sources includes npm, and may conflict with this package.
-PACKAGES += $(if $(shell command -v npm),,npm)
 FULL_PACKAGES := iperf3 podman crun ufw firewalld dbus rpm lintian binutils clang llvm libbpf-dev testssl.sh nginx sqlite3 xfsprogs
 # For the link between two regions.
 FULL_PACKAGES += vde-switch vde-wirefilter

@@ -6,10 +6,10 @@ cd "$(dirname "$0")/.."
 tools=$PWD/target/tools/js
 
 if ! cmp -s scripts/js/package-lock.json "$tools/installed-lock.json"; then
-  command -v npm >/dev/null || { echo "npm is missing: install the package npm" >&2; exit 1; }
+  command -v npm >/dev/null || { echo "npm is missing: install Node.js 26 or later" >&2; exit 1; }
   rm -rf "$tools"
   install -D -m 644 -t "$tools" scripts/js/package.json scripts/js/package-lock.json
-  (cd "$tools" && npm ci --ignore-scripts --include=dev --no-audit --no-fund --no-update-notifier --loglevel=error)
+  (cd "$tools" && npm ci --engine-strict --ignore-scripts --include=dev --no-audit --no-fund --no-update-notifier --loglevel=error)
   # Written last, so that an interrupted installation is repeated.
   cp scripts/js/package-lock.json "$tools/installed-lock.json"
 fi

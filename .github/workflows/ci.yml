@@ -29,6 +29,9 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
+        with:
+          node-version-file: scripts/js/package.json
       # The runner's own packages of Docker conflict with Ubuntu's, which the tests need.
       - run: sudo apt-get remove -y '?name("^(docker-|containerd|moby-)")?installed'
       - run: sudo deploy/packages.sh docker.io docker-buildx

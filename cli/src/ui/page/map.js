@@ -22,8 +22,8 @@ export class HostMap {
     this.box = box;
     /** @type {Map<string, HTMLElement>} */
     this.rows = new Map();
-    /** Set by `update`, which must be called before any other method. @type {ReturnType<typeof layout>} */
-    this.plan;
+    /** Set by `update`, which must be called before any other method. */
+    this.plan = /** @type {ReturnType<typeof layout>} */ ({});
     /** @type {Map<string, IndexedRow>} */
     this.byKey = new Map();
     /** Bytes per second, by node or network ID. @type {Map<string | undefined, number>} */

@@ -12,7 +12,7 @@ const NEAR_LIMIT = 90;
 const hostsOf = service => [...new Set(service.Tasks.map(task => task.Node))].sort(byName);
 /** @type {(service: Service) => number} */
 const rank = service => ({ broken: 0, risk: 1, none: 2 }[shortage(service) ?? 'none']);
-/** @type {(value: unknown) => value is number} */
+/** @param {unknown} value @returns {value is number} */
 const isKnown = value => Number.isFinite(value);
 
 /**
