@@ -141,7 +141,8 @@ def link_static_client(programs: Programs, work: Path) -> Path | None:
         return None
     client = work / "swarmctl-static"
     # After a build with `--target`, the macros are two directories higher.
-    searched = [programs.directory / "deps", programs.directory.parent.parent / programs.directory.name / "deps"]
+    profiles = programs.directory, programs.directory.parent.parent / programs.directory.name
+    searched = [directory for profile in profiles for directory in sorted(profile.glob("build/*/*/out"))]
     output(
         RUSTC, "cli/src/main.rs", "--edition=2024", f"--target={linux_triple(programs.machine)}", "-o", client,
         f"--extern=swarmctl={library}", *(f"-Ldependency={directory}" for directory in searched),

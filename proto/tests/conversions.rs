@@ -78,7 +78,7 @@ prop_compose! {
     fn service_port()(port in port(), is_chosen: bool, host: bool, ip: Option<std::net::IpAddr>) -> ServicePort {
         let PublishedPort { protocol, published, target } = port;
         let mode = if host { PublishMode::Host } else { PublishMode::Ingress };
-        ServicePort { protocol, target, published: Some(published).filter(|_| !is_chosen), mode, ip: ip.filter(|_| host) }
+        ServicePort { protocol, target, published: (!is_chosen).then_some(published), mode, ip: ip.filter(|_| host) }
     }
 }
 prop_compose! {

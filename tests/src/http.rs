@@ -57,7 +57,7 @@ impl Site {
     pub fn connect_within(&self, limit: Duration) -> Result<Connection> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(&std::fs::read(&self.root)?)?)?;
-        let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let config = ClientConfig::builder_with_provider(swarm_tls_provider::provider())
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_no_client_auth();

@@ -65,14 +65,18 @@ pub(crate) fn decode_lossy(data: &[u8]) -> Result<(String, bool), String> {
     if data.len() > MAX_FILE_BYTES {
         return Err(format!("it exceeds the limit of {MAX_FILE_BYTES} bytes"));
     }
-    let utf16 = |data: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units = data.chunks_exact(2).filter_map(|pair| Some(unit(pair.try_into().ok()?)));
-        let text = char::decode_utf16(units).collect::<Result<String, _>>();
-        text.map(|text| (text, true)).map_err(|_| "it is not valid UTF-16".to_string())
-    };
+    let exact = |text| (text, true);
+    let not_utf16 = |_| "it is not valid UTF-16".to_string();
     match data {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xff, 0xfe, rest @ ..] => String::from_utf16le(rest).map(exact).map_err(not_utf16),
+        [0xfe, 0xff, rest @ ..] => String::from_utf16be(rest).map(exact).map_err(not_utf16),
         _ => Ok((String::from_utf8_lossy(data).into_owned(), std::str::from_utf8(data).is_ok())),
     }
+}
+
+#[test]
+fn utf16_that_ends_within_a_character_is_rejected() {
+    assert_eq!(decode(b"\xff\xfea\0").as_deref(), Ok("a"));
+    assert_eq!(decode(b"\xfe\xff\0a").as_deref(), Ok("a"));
+    assert_eq!(decode(b"\xff\xfea\0b"), Err("it is not valid UTF-16".into()));
 }

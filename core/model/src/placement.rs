@@ -4,14 +4,13 @@ use crate::node::text_enum;
 use crate::plain::shorten;
 use crate::platform::Platform;
 use crate::platform::common_name;
+use crate::typed::address_or_subnet;
 use crate::{Node, REPLACES_LABEL_PREFIX, UnknownValue};
 use alloc::borrow::Cow;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
-use core::net::IpAddr;
 use core::str::FromStr;
-use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,7 +151,7 @@ impl FromStr for Constraint {
         match property {
             _ if value.is_empty() => Err(error(EXPECTED_FORM)),
             NodeProperty::Role if value.parse::<crate::Role>().is_err() => Err(error(EXPECTED_ROLE)),
-            NodeProperty::Address if subnet(value).is_none() => Err(error(EXPECTED_ADDRESS)),
+            NodeProperty::Address if address_or_subnet(value).is_none() => Err(error(EXPECTED_ADDRESS)),
             property => Ok(Self { property, comparison, value: value.to_string() }),
         }
     }
@@ -167,7 +166,9 @@ impl fmt::Display for Constraint {
 impl Constraint {
     pub fn allows(&self, node: &Node) -> bool {
         let is_equal = match self.property {
-            NodeProperty::Address => subnet(&self.value).is_some_and(|subnet| subnet.contains(&node.addr)),
+            NodeProperty::Address => {
+                address_or_subnet(&self.value).is_some_and(|subnet| subnet.contains(&node.addr))
+            }
             NodeProperty::Architecture => {
                 self.property.of(node).eq_ignore_ascii_case(common_name(&self.value))
             }
@@ -191,10 +192,6 @@ impl Constraint {
             _ => false,
         }
     }
-}
-
-fn subnet(value: &str) -> Option<IpNet> {
-    value.parse().ok().or_else(|| value.parse::<IpAddr>().ok().map(IpNet::from))
 }
 
 #[cfg(test)]
@@ -248,6 +245,7 @@ mod tests {
             ("node.role == Worker", true),
             ("node.role!=manager", true),
             ("node.ip == 10.88.0.0/24", true),
+            ("node.ip == 010.088.000.000/24", true),
             ("node.ip != 10.88.0.7", false),
             ("node.platform.arch == amd64", true),
             ("node.platform.arch == x86_64", true),

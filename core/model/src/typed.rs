@@ -2,6 +2,7 @@
 
 use alloc::format;
 use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 use core::net::IpAddr;
 use core::str::FromStr;
 use ipnet::{IpNet, ipv4_mask_to_prefix};
@@ -61,6 +62,19 @@ pub fn subnet(given: &str) -> Result<IpNet, String> {
     let address: IpAddr = address.trim().parse().map_err(|_| expected())?;
     let length = prefix_length(length).ok_or_else(expected)?;
     IpNet::new(address, length).map_err(|_| expected())
+}
+
+/// Reads a subnet, or an address as the subnet with only that address.
+pub fn address_or_subnet(given: &str) -> Option<IpNet> {
+    let address = || given.parse::<IpAddr>().ok().map(IpNet::from);
+    given.parse().ok().or_else(address).or_else(|| padded_subnet(given))
+}
+
+/// Reads `192.168.001.000/24` as decimal. Stored constraints may have this form, which ipnet rejects.
+fn padded_subnet(given: &str) -> Option<IpNet> {
+    let (address, length) = given.split_once('/')?;
+    let octets: Vec<u8> = address.split('.').map(number).collect::<Option<_>>()?;
+    IpNet::new(<[u8; 4]>::try_from(octets).ok()?.into(), number(length)?).ok()
 }
 
 /// Reads `24`, `/24` or `255.255.255.0`.

@@ -22,8 +22,7 @@ pub fn last_lines(log: &[u8], is_tty: bool) -> String {
     if plain.len() <= MAX_BYTES {
         return plain;
     }
-    let begin = plain.len().saturating_sub(MAX_BYTES - CUT_MARK.len());
-    let begin = (begin..plain.len()).find(|at| plain.is_char_boundary(*at)).unwrap_or_default();
+    let begin = plain.ceil_char_boundary(plain.len().saturating_sub(MAX_BYTES - CUT_MARK.len()));
     [CUT_MARK, plain.get(begin..).unwrap_or_default()].concat()
 }
 

@@ -175,7 +175,7 @@ pub(crate) fn report(pipe: &PipeWriter, report: Report) {
 pub(crate) fn read_report(mut pipe: PipeReader) -> Option<Report> {
     let mut bytes = Vec::new();
     pipe.read_to_end(&mut bytes).ok()?;
-    let last = bytes.chunks_exact(REPORT_BYTES).next_back()?;
+    let last = bytes.as_chunks::<REPORT_BYTES>().0.last()?;
     let (kind, number) = last.split_first_chunk::<2>()?;
     let number = i32::from_ne_bytes(number.try_into().ok()?);
     match kind {

@@ -159,7 +159,10 @@ mod tests {
     /// Redirects the first connection, and serves `body` with a self-signed certificate on the second.
     async fn serve_as_cdn(listener: TcpListener, location: String, body: &str) {
         let made = rcgen::generate_simple_self_signed(["cdn.test".into()]).unwrap();
-        let config = rustls::ServerConfig::builder().with_no_client_auth();
+        let config = rustls::ServerConfig::builder_with_provider(swarm_tls_provider::provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth();
         let config = config.with_single_cert(vec![made.cert.der().clone()], made.signing_key.into()).unwrap();
         let acceptor = tokio_rustls::TlsAcceptor::from(std::sync::Arc::new(config));
         respond(listener.accept().await.unwrap().0, &format!("301 X\r\nlocation: {location}\r\n\r\n")).await;

@@ -149,9 +149,10 @@ impl Program {
     /// Allows a device, given by its index, to send past the bridge, and begins to count what it gets.
     pub fn put_source(&mut self, index: u32, source: Source) -> Result<(), FastPathError> {
         let cpus = nr_cpus().map_err(|(_, error)| cannot("write to", error))?;
-        let zero_counters = PerCpuValues::try_from(vec![[0; 2]; cpus]).map_err(|e| cannot("write to", e))?;
-        self.received.insert(index, zero_counters, 0).map_err(|e| cannot("write to", e))?;
-        self.sources.insert(index, source.to_bytes(self.is_filtered), 0).map_err(|e| cannot("write to", e))
+        let zero_counters =
+            PerCpuValues::try_from(vec![[0; 2]; cpus.get() as usize]).map_err(|e| cannot("write to", e))?;
+        self.received.insert(&index, zero_counters, 0).map_err(|e| cannot("write to", e))?;
+        self.sources.insert(&index, &source.to_bytes(self.is_filtered), 0).map_err(|e| cannot("write to", e))
     }
 
     pub fn delete_source(&mut self, index: u32) -> Result<(), FastPathError> {
@@ -182,7 +183,7 @@ impl Program {
     }
 
     pub fn admit(&mut self, element: Admitted) -> Result<(), FastPathError> {
-        self.admitted.insert(element.to_bytes(), 0, 0).map_err(|e| cannot("write to", e))
+        self.admitted.insert(&element.to_bytes(), &0, 0).map_err(|e| cannot("write to", e))
     }
 
     pub fn revoke(&mut self, element: Admitted) -> Result<(), FastPathError> {

@@ -208,7 +208,8 @@ impl Router {
         let port =
             if port == usual || self.is_translated(inquiry) { String::new() } else { format!(":{port}") };
         let location = format!("{scheme}://{host}{port}{}", path_and_query(inquiry.head, ""));
-        let location = location.try_into().map_err(|_| Rejection::InvalidTarget)?;
+        // A target may contain UTF-8, which a field accepts only as bytes.
+        let location = location.into_bytes().try_into().map_err(|_| Rejection::InvalidTarget)?;
         Ok(Action::Reply(Reply::Redirect(location)))
     }
 }

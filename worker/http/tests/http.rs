@@ -54,7 +54,8 @@ fn outcome_of(head: &mut request::Parts, address: &str, scheme: Scheme) -> Strin
     let decision = router().decide(head, BodyLength::Empty, &client, |host| host == "tls.test");
     let Action::Reply(reply) = decision.action else { return format!("route {}", decision.route.unwrap()) };
     let response = reply.into_response();
-    let location = response.headers().get("location").map_or("", |value| value.to_str().unwrap());
+    let location =
+        response.headers().get("location").map_or("", |value| str::from_utf8(value.as_bytes()).unwrap());
     format!("{} {location}", response.status().as_u16()).trim().into()
 }
 
@@ -128,6 +129,7 @@ fn redirects_take_one_hop_and_spare_challenges() {
     let cases = [
         ("POST /a?b|host: TLS.test", "308 https://tls.test/a?b"),
         ("GET /|host: tls.test:8080|x-forwarded-proto: https", "308 https://tls.test:8443/"),
+        ("GET /köln?ü|host: tls.test", "308 https://tls.test/köln?ü"),
         ("GET //a|host: www.test", "308 https://tls.test//a"),
         ("GET /|host: old.test", "308 https://elsewhere.test/"),
         ("GET /.well-known/acme-challenge/known|host: unknown.test", "200"),

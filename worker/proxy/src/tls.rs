@@ -6,7 +6,7 @@
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use rustls::ServerConfig;
-use rustls::crypto::ring::{Ticketer, default_provider};
+use rustls::crypto::ring::Ticketer;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -63,7 +63,7 @@ impl Certificates {
     }
 
     pub fn acceptor(self: Arc<Self>) -> Result<TlsAcceptor, rustls::Error> {
-        let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        let mut config = ServerConfig::builder_with_provider(swarm_tls_provider::provider())
             .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
             .with_no_client_auth()
             .with_cert_resolver(self);
@@ -108,7 +108,7 @@ fn parse(pem: &str) -> Result<Arc<CertifiedKey>, String> {
     let chain = chain.map_err(|_| ChainError::DamagedBlock.to_string())?;
     let key =
         PrivateKeyDer::from_pem_slice(parts.key.0.as_bytes()).map_err(|_| "its private key is unreadable")?;
-    match CertifiedKey::from_der(chain, key, &default_provider()) {
+    match CertifiedKey::from_der(chain, key, &swarm_tls_provider::provider()) {
         Ok(key) => Ok(Arc::new(key)),
         Err(rustls::Error::InconsistentKeys(_)) => Err("its key does not match its first certificate".into()),
         Err(error) => Err(error.to_string()),

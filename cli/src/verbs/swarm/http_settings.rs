@@ -4,9 +4,8 @@ use super::ca::certificate;
 use crate::args::swarm::UpdateArgs;
 use crate::error::CliError;
 use ipnet::IpNet;
-use std::net::IpAddr;
 use std::path::Path;
-use swarm_model::{Constraint, HttpSettingsChange};
+use swarm_model::{Constraint, HttpSettingsChange, typed};
 
 pub fn change(args: &UpdateArgs) -> Result<HttpSettingsChange, CliError> {
     Ok(HttpSettingsChange {
@@ -34,8 +33,7 @@ fn list<T>(given: &[String], parse: fn(&str) -> Result<T, CliError>) -> Result<O
 }
 
 fn subnet(given: &str) -> Result<IpNet, CliError> {
-    let parsed = given.parse::<IpNet>().or_else(|_| given.parse::<IpAddr>().map(IpNet::from));
-    parsed.map(|subnet| subnet.trunc()).map_err(|_| {
+    typed::address_or_subnet(given).map(|subnet| subnet.trunc()).ok_or_else(|| {
         CliError::Usage(format!(
             "invalid value \"{given}\" for `--trusted-proxy`: expected an address or a subnet, such as 192.0.2.0/24"
         ))

@@ -42,7 +42,7 @@ impl<'s> Rollout<'s> {
     /// True if no task runs the container of `spec`. Only such a container passes the gates, and can be held.
     pub fn is_new_container(&self, spec: &ServiceSpec) -> bool {
         let Some(known) = self.known else { return true };
-        let current = Some(&known.spec).filter(|_| !known.is_start_held && !known.has_failed_hook);
+        let current = (!known.is_start_held && !known.has_failed_hook).then_some(&known.spec);
         let stable = known.previous.as_ref().filter(|_| known.has_unfinished_update && known.has_started());
         let mut in_use = current.into_iter().chain(stable);
         self.changes.iter().any(|change| matches!(change, Change::SecretOrConfigData(..)))

@@ -9,9 +9,8 @@ use crate::{Finding, NodeRef, Severity};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::net::IpAddr;
 use ipnet::IpNet;
-use swarm_model::overlaps;
+use swarm_model::{overlaps, typed};
 
 /// Whether the host's rules masquerade a subnet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +34,7 @@ impl Masquerading {
             return Self::No;
         }
         let source = words.windows(3).find_map(|three| match three {
-            ["ip", "saddr", source] => parse_source(source),
+            ["ip", "saddr", source] => typed::address_or_subnet(source),
             _ => None,
         });
         match source {
@@ -50,10 +49,6 @@ impl Masquerading {
 fn is_source_nat(word: &str) -> bool {
     let word = word.trim_matches('"').trim_start_matches("xt_");
     word.eq_ignore_ascii_case("masquerade") || word.eq_ignore_ascii_case("snat")
-}
-
-fn parse_source(word: &str) -> Option<IpNet> {
-    word.parse::<IpNet>().ok().or_else(|| word.parse::<IpAddr>().ok().map(IpNet::from))
 }
 
 /// Whose pings the host's default gateway has answered. Both are false if there is no gateway.

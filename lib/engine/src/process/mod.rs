@@ -29,6 +29,6 @@ impl EngineProcess {
 
     /// `/proc/PID/root`. `None` once the engine stops, because another process may get its PID.
     pub fn root(&self) -> Option<PathBuf> {
-        Some(self.descriptor.parent()?.with_file_name("root")).filter(|_| self.listens())
+        self.listens().then_some(self.descriptor.parent()?.with_file_name("root"))
     }
 }

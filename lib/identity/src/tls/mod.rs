@@ -10,21 +10,17 @@ use crate::token::CaDigest;
 use crate::user::UserIdentity;
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use std::sync::Arc;
+use swarm_tls_provider::provider;
 
 pub(crate) const ALPN: &[u8] = b"h2";
 /// HTTP/2 with the limits of a transfer connection. Clients also offer [`ALPN`], which an older manager selects.
 pub(crate) const ALPN_TRANSFER: &[u8] = b"swarm-transfer";
-
-pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
-}
 
 /// For a manager's server. Clients may connect without a certificate, because joining nodes have none. A
 /// certificate must be issued by our CA.

@@ -3,7 +3,6 @@
 use crate::support::{Cluster, DAY_MS, Manager, eventually, who_am_i};
 use rustls::client::WantsClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::version::TLS13;
@@ -60,7 +59,7 @@ impl ServerCertVerifier for AcceptAnyServer {
 }
 
 fn builder() -> ConfigBuilder<ClientConfig, WantsClientCert> {
-    ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    ClientConfig::builder_with_provider(swarm_tls_provider::provider())
         .with_protocol_versions(&[&TLS13])
         .expect("versions")
         .dangerous()

@@ -47,7 +47,7 @@ impl Https {
         for certificate in CertificateDer::pem_slice_iter(swarm_model::pem::certificates(root).as_bytes()) {
             roots.add(certificate?)?;
         }
-        let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let config = ClientConfig::builder_with_provider(swarm_tls_provider::provider())
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_no_client_auth();
@@ -134,7 +134,7 @@ impl HttpClient for Https {
 pub fn proxies_for(directory: &Uri) -> Matcher {
     let host = bare_host(directory);
     let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    if is_local { Matcher::builder().build() } else { Matcher::from_env() }
+    if is_local { Matcher::builder().build_lossy() } else { Matcher::from_env() }
 }
 
 /// The host without the brackets of an IPv6 address.

@@ -26,7 +26,10 @@ async fn read_head(stream: &mut (impl AsyncRead + Unpin)) -> String {
 async fn fetch(setup: Setup, response: &str) -> Result<serde_json::Value, CaError> {
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".into(), "ca.test".into()]).unwrap();
     let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
-    let config = ServerConfig::builder().with_no_client_auth();
+    let config = ServerConfig::builder_with_provider(swarm_tls_provider::provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth();
     let acceptor =
         TlsAcceptor::from(Arc::new(config.with_single_cert(vec![made.cert.der().clone()], key).unwrap()));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -38,7 +41,7 @@ async fn fetch(setup: Setup, response: &str) -> Result<serde_json::Value, CaErro
         _ => (format!("https://{address}/dir"), Matcher::builder()),
     };
     let root = if setup == Setup::Untrusted { String::new() } else { made.cert.pem() };
-    let https = Https::new(url.parse().unwrap(), &root, proxies.build()).unwrap();
+    let https = Https::new(url.parse().unwrap(), &root, proxies.build_strict().unwrap()).unwrap();
     let serve = async {
         let (mut stream, _) = listener.accept().await.unwrap();
         if setup == Setup::Proxied {

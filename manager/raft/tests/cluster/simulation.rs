@@ -74,7 +74,7 @@ async fn write_and_read(clients: &SharedClients, node: RaftNode, command: Vec<u8
 /// Calls do not wait for each other, so that a leader without a majority delays no other.
 async fn run_clients(clients: SharedClients) {
     let mut calls = tokio::task::JoinSet::new();
-    for number in 0u64.. {
+    for number in 0..u64::MAX {
         for node in leaders(&clients) {
             let command = format!("{number} at {}", node.id()).into_bytes();
             let clients = clients.clone();

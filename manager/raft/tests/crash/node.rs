@@ -85,7 +85,7 @@ fn node_child() {
         let (node, _) = start(&dir).await.unwrap();
         let addr: SocketAddr = "127.0.0.1:1".parse().unwrap();
         node.bootstrap(Member { node: "me".to_owned(), addr }).await.unwrap();
-        for n in 0.. {
+        for n in 0..u64::MAX {
             node.propose(command(n)).await.unwrap();
             print_line(&format!("committed {}", n + 1));
         }

@@ -85,7 +85,10 @@ impl NextHopObjects {
         let id = u32_at(value(NHA_ID)?, 0)?;
         if let Some(members) = value(NHA_GROUP) {
             // `struct nexthop_grp`: the id, and four bytes about its weight.
-            self.groups.insert(id, members.chunks_exact(8).filter_map(|member| u32_at(member, 0)).collect());
+            self.groups.insert(
+                id,
+                members.as_chunks::<8>().0.iter().filter_map(|member| u32_at(member, 0)).collect(),
+            );
         } else if let Some(interface) = value(NHA_OIF).and_then(|index| u32_at(index, 0)) {
             self.single.insert(id, NextHop { interface, via: value(NHA_GATEWAY).and_then(read::ip) });
         }

@@ -7,6 +7,7 @@ use super::wire::{self, HEADER, Messages, Received};
 use crate::KernelError;
 use netlink_sys::Socket;
 use nix::errno::Errno;
+use nix::libc;
 use nix::sys::socket::{MsgFlags, recv, send, setsockopt, sockopt};
 use nix::sys::time::{TimeVal, TimeValLike};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
@@ -78,25 +79,25 @@ impl AsFd for NetlinkSocket {
 impl NetlinkSocket {
     /// Opens a socket for the links, addresses, routes and neighbors of the calling thread's namespace.
     pub fn route() -> Result<Self, KernelError> {
-        Self::open(netlink_sys::protocols::NETLINK_ROUTE)
+        Self::open(libc::NETLINK_ROUTE)
     }
 
     /// Opens a socket for the nftables rules of the calling thread's namespace.
     pub fn filter() -> Result<Self, KernelError> {
-        Self::open(netlink_sys::protocols::NETLINK_NETFILTER)
+        Self::open(libc::NETLINK_NETFILTER)
     }
 
     /// Opens a socket for the IPsec settings of the calling thread's namespace.
     pub fn xfrm() -> Result<Self, KernelError> {
-        Self::open(netlink_sys::protocols::NETLINK_XFRM)
+        Self::open(libc::NETLINK_XFRM)
     }
 
     /// Opens a socket for the list of sockets in the calling thread's namespace.
     pub fn sockets() -> Result<Self, KernelError> {
-        Self::open(netlink_sys::protocols::NETLINK_SOCK_DIAG)
+        Self::open(libc::NETLINK_SOCK_DIAG)
     }
 
-    fn open(protocol: isize) -> Result<Self, KernelError> {
+    fn open(protocol: i32) -> Result<Self, KernelError> {
         let socket = open_socket(protocol).map_err(|e| KernelError::io("open a netlink socket", e))?;
         Ok(socket.into())
     }
@@ -306,8 +307,8 @@ impl NetlinkSocket {
 }
 
 /// Opens a netlink socket with a large receive buffer, short error answers and extended error messages.
-fn open_socket(protocol: isize) -> std::io::Result<OwnedFd> {
-    let mut socket = Socket::new(protocol)?;
+fn open_socket(protocol: i32) -> std::io::Result<OwnedFd> {
+    let socket = Socket::new(protocol)?;
     socket.bind_auto()?;
     socket.connect(&netlink_sys::SocketAddr::new(0, 0))?;
     grow_receive_buffer(&socket);
@@ -315,7 +316,7 @@ fn open_socket(protocol: isize) -> std::io::Result<OwnedFd> {
     // All supported kernels have both options. Without them, answers would only be longer and have no message.
     let _ = socket.set_cap_ack(true);
     let _ = socket.set_ext_ack(true);
-    socket.as_fd().try_clone_to_owned()
+    Ok(socket.into())
 }
 
 /// Enlarges the receive buffer for bursts. Only with CAP_NET_ADMIN may it exceed the system's limit.

@@ -8,6 +8,7 @@ use crate::netlink::{socket, wire};
 use ipnet::IpNet;
 use netlink_sys::Socket;
 use nix::errno::Errno;
+use nix::libc;
 use nix::sys::socket::{MsgFlags, recv};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 use swarm_overlay::esp::{GUARD_TABLE, GuardElement};
@@ -90,48 +91,45 @@ impl EventSocket {
         // The host's namespace has many neighbor entries, and none is ours. An overlay's namespace does not forward IP packets.
         let unneeded = if matches!(scope, Scope::Overlay(_)) { GROUP_IPV4_SETTINGS } else { GROUP_NEIGH };
         let groups = SCOPE_GROUPS.into_iter().filter(|group| *group != unneeded);
-        let route = Self::open(netlink_sys::protocols::NETLINK_ROUTE, groups)?;
+        let route = Self::open(libc::NETLINK_ROUTE, groups)?;
         Ok([route, Self::for_rules()?])
     }
 
     pub fn for_interfaces() -> Result<Self, KernelError> {
-        Self::open(netlink_sys::protocols::NETLINK_ROUTE, INTERFACE_GROUPS.into_iter())
+        Self::open(libc::NETLINK_ROUTE, INTERFACE_GROUPS.into_iter())
     }
 
     /// When a next-hop object is deleted, the kernel does not report the IPv4 routes that go with it.
     pub(super) fn for_interfaces_and_next_hops() -> Result<Self, KernelError> {
-        Self::open(
-            netlink_sys::protocols::NETLINK_ROUTE,
-            INTERFACE_GROUPS.into_iter().chain([GROUP_NEXT_HOP]),
-        )
+        Self::open(libc::NETLINK_ROUTE, INTERFACE_GROUPS.into_iter().chain([GROUP_NEXT_HOP]))
     }
 
     /// Notifications about everything that leads packets into an interface, or lets them out of it.
     pub fn for_routing() -> Result<Self, KernelError> {
         let groups =
             INTERFACE_GROUPS.into_iter().chain([GROUP_IPV4_RULE, GROUP_IPV6_RULE, GROUP_IPV4_SETTINGS]);
-        Self::open(netlink_sys::protocols::NETLINK_ROUTE, groups)
+        Self::open(libc::NETLINK_ROUTE, groups)
     }
 
     pub fn for_links() -> Result<Self, KernelError> {
-        Self::open(netlink_sys::protocols::NETLINK_ROUTE, [GROUP_LINK].into_iter())
+        Self::open(libc::NETLINK_ROUTE, [GROUP_LINK].into_iter())
     }
 
     pub fn for_host() -> Result<Self, KernelError> {
-        Self::open(netlink_sys::protocols::NETLINK_ROUTE, HOST_GROUPS.into_iter())
+        Self::open(libc::NETLINK_ROUTE, HOST_GROUPS.into_iter())
     }
 
     /// Notifications about nftables rules, also those of other programs.
     pub fn for_rules() -> Result<Self, KernelError> {
-        Self::open(netlink_sys::protocols::NETLINK_NETFILTER, [GROUP_NFTABLES].into_iter())
+        Self::open(libc::NETLINK_NETFILTER, [GROUP_NFTABLES].into_iter())
     }
 
     /// Notifications about the settings of interfaces.
     pub fn for_settings() -> Result<Self, KernelError> {
-        Self::open(netlink_sys::protocols::NETLINK_ROUTE, [GROUP_IPV4_SETTINGS].into_iter())
+        Self::open(libc::NETLINK_ROUTE, [GROUP_IPV4_SETTINGS].into_iter())
     }
 
-    fn open(protocol: isize, groups: impl Iterator<Item = u32>) -> Result<Self, KernelError> {
+    fn open(protocol: i32, groups: impl Iterator<Item = u32>) -> Result<Self, KernelError> {
         let socket = subscribed_socket(protocol, groups);
         socket.map(Self).map_err(|e| KernelError::io("listen to the kernel's notifications", e))
     }
@@ -206,10 +204,10 @@ impl EventSocket {
     }
 }
 
-fn subscribed_socket(protocol: isize, groups: impl Iterator<Item = u32>) -> std::io::Result<Socket> {
-    let mut socket = Socket::new(protocol)?;
+fn subscribed_socket(protocol: i32, groups: impl Iterator<Item = u32>) -> std::io::Result<Socket> {
+    let socket = Socket::new(protocol)?;
     socket.bind_auto()?;
-    socket.set_non_blocking(true)?;
+    socket.set_nonblocking(true)?;
     socket::grow_receive_buffer(&socket);
     for group in groups {
         socket.add_membership(group)?;

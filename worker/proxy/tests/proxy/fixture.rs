@@ -218,7 +218,7 @@ impl Identity {
     pub fn client(&self, version: &'static rustls::SupportedProtocolVersion) -> ClientConfig {
         let mut roots = RootCertStore::empty();
         roots.add(self.0.cert.der().clone()).unwrap();
-        let builder = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+        let builder = ClientConfig::builder_with_provider(swarm_tls_provider::provider());
         builder
             .with_protocol_versions(&[version])
             .unwrap()

@@ -117,7 +117,7 @@ fn left_behind(left: &LeftBehind, stack: &Stack, deployed: &Deployed) -> Problem
         format!(
             "service \"{heir}\" gets {new} at {}, but {owner} stays behind in {old}{nodes}; if you still need that data, {}",
             new.target,
-            remedy(old, Some(new).filter(|_| stack.restores.is_none()))
+            remedy(old, stack.restores.is_none().then_some(new))
         )
     };
     Problem::new(position(stack, heir), text)

@@ -145,7 +145,7 @@ async fn gossip_keys_move_from_the_disk_to_the_run_time_directory() {
     // Large enough that there is room for changes behind it.
     let assigned = || NodeAssignment { managers: vec![assigned().managers[0].clone(); 500], ..assigned() };
     let mut file = TwoSlots::new(path.clone());
-    for secret in [b'A', b'B'] {
+    for secret in *b"AB" {
         let old = NodeAssignment { settings: with_key(secret), ..assigned() };
         file.write(&v1::CompleteAssignment::from(&old).encode_to_vec()).unwrap();
     }
@@ -164,7 +164,7 @@ async fn gossip_keys_move_from_the_disk_to_the_run_time_directory() {
         keep(held, file, stop).await;
         for bytes in [std::fs::read(&path).unwrap(), std::io::read_to_string(&former).unwrap().into()] {
             let has = |secret| bytes.windows(8).any(|found| found == [secret; 8]);
-            assert!(![b'A', b'B', b'C'].into_iter().any(has), "a key is on the disk");
+            assert!(!b"ABC".iter().copied().any(has), "a key is on the disk");
         }
     }
 }
