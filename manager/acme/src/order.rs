@@ -24,7 +24,7 @@ impl CaSession {
         host: &SiteName,
         replaces: Option<&IssuedCertificate>,
     ) -> Result<CertificateOrder, CaError> {
-        let key = KeyPair::generate().map_err(CaError::rejected)?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(CaError::rejected)?;
         let replaces = replaces.filter(|old| old.directory == self.directory).and_then(identifier);
         let created = self.create_order(host, replaces).await;
         let mut order = self.check_account_after(created).await?;

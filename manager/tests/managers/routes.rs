@@ -13,7 +13,7 @@ fn pem(host: &str, last_year: i32) -> (String, String) {
 }
 
 fn pem_between(host: &str, first_year: i32, last_year: i32) -> (String, String) {
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = rcgen::CertificateParams::new([host.to_owned()]).unwrap();
     params.not_before = rcgen::date_time_ymd(first_year, 1, 1);
     params.not_after = rcgen::date_time_ymd(last_year, 1, 1);

@@ -94,7 +94,9 @@ fn write_seed_corpora() {
     let mut manager = rcgen::CertificateParams::new(vec!["manager.swarm".into()]).unwrap();
     manager.distinguished_name.push(rcgen::DnType::OrganizationalUnitName, "swarm-manager");
     manager.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign];
-    let csr = manager.serialize_request(&rcgen::KeyPair::generate().unwrap()).unwrap();
+    let csr = manager
+        .serialize_request(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+        .unwrap();
     put("csr", "asks-for-manager-role", csr.der());
 
     for (name, kind) in [("a.my_net.", RecordType::A), ("x.", RecordType::AAAA), ("n.", RecordType::PTR)] {

@@ -95,7 +95,7 @@ fn placeholder() -> Option<Arc<CertifiedKey>> {
 }
 
 fn placeholder_pem() -> Result<String, rcgen::Error> {
-    let key = rcgen::KeyPair::generate()?;
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = rcgen::CertificateParams::new(["placeholder.invalid".to_owned()])?;
     params.distinguished_name.push(rcgen::DnType::CommonName, "swarmd placeholder");
     Ok(params.self_signed(&key)?.pem() + &key.serialize_pem())

@@ -57,7 +57,7 @@ fn certificate_names_node_role_and_cluster() {
 #[test]
 fn subject_and_extensions_of_a_request_are_ignored() {
     let cluster = Cluster::new();
-    let key = KeyPair::generate().expect("a key");
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let mut asked = CertificateParams::new(vec![MANAGER_NAME.to_owned()]).expect("params");
     asked.distinguished_name.push(DnType::CommonName, random::new_id::<()>().to_string());
     asked.distinguished_name.push(DnType::OrganizationalUnitName, "swarm-manager");
@@ -162,7 +162,7 @@ fn ca_with_mismatched_key_or_certificate_is_rejected() {
     assert!(matches!(refused(one.ca.cert_pem(), "no key"), CaError::Key(_)));
     assert_eq!(refused(&key(&one), one.ca.cert_pem()), CaError::Pem(PemError::KeyAlone));
 
-    let pair = KeyPair::generate().expect("a key");
+    let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let leaf = CertificateParams::default().self_signed(&pair).expect("a certificate");
     assert_eq!(refused(&leaf.pem(), &pair.serialize_pem()), CaError::NotACa);
 }

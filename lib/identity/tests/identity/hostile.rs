@@ -80,7 +80,7 @@ pub fn unauthenticated() -> Arc<ClientConfig> {
 
 /// A client with a certificate of `issuer`, for `subject`.
 pub fn client_as(issuer: &Cluster, subject: &Subject) -> Arc<ClientConfig> {
-    let key = rcgen::KeyPair::generate().expect("a key");
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let csr = rcgen::CertificateParams::default().serialize_request(&key).expect("a request");
     let valid = Validity::starting(now_ms(), DAY_MS);
     let chain = issuer.ca.sign(csr.der(), subject, valid).expect("a certificate");
