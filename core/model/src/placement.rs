@@ -246,6 +246,8 @@ mod tests {
             ("node.role!=manager", true),
             ("node.ip == 10.88.0.0/24", true),
             ("node.ip == 010.088.000.000/24", true),
+            ("node.ip != fd00:0:0:0::0:0:0:0/64", true),
+            ("node.ip != 64:ff9b::010.0.0.0/104", true),
             ("node.ip != 10.88.0.7", false),
             ("node.platform.arch == amd64", true),
             ("node.platform.arch == x86_64", true),
@@ -266,6 +268,8 @@ mod tests {
             ("node.labels. == ssd", "node.labels.NAME"),
             ("node.role == leader", "manager or worker"),
             ("node.ip == here", "a subnet"),
+            ("node.ip == 10.0.0.0/024", "a subnet"),
+            ("node.ip == 0010.0.0.0/8", "a subnet"),
         ] {
             let error = given.parse::<Constraint>().unwrap_err().to_string();
             assert!(error.contains(said) && error.contains(given), "{error}");

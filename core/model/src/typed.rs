@@ -64,17 +64,25 @@ pub fn subnet(given: &str) -> Result<IpNet, String> {
     IpNet::new(address, length).map_err(|_| expected())
 }
 
-/// Reads a subnet, or an address as the subnet with only that address.
+/// Reads a subnet, or an address as the subnet with only that address. Replicas read stored constraints with this, so it must accept
+/// the same texts in every release.
 pub fn address_or_subnet(given: &str) -> Option<IpNet> {
-    let address = || given.parse::<IpAddr>().ok().map(IpNet::from);
-    given.parse().ok().or_else(address).or_else(|| padded_subnet(given))
+    let Some((address, length)) = given.split_once('/') else {
+        return given.parse::<IpAddr>().ok().map(IpNet::from);
+    };
+    // ipnet rejects two forms that constraints may have: leading zeros, and a `::` that stands for no group.
+    let (groups, last) = address.split_at(address.rfind(':').map_or(0, |at| at + 1));
+    let octets: Vec<String> = last.split('.').map(without_leading_zeros).collect();
+    let text = format!("{groups}{}/{length}", octets.join("."));
+    let whole = text.strip_prefix("::").map_or_else(|| text.replacen("::", ":", 1), String::from);
+    text.parse().ok().or_else(|| whole.parse().ok().filter(|_| !whole.contains("::")))
 }
 
-/// Reads `192.168.001.000/24` as decimal. Stored constraints may have this form, which ipnet rejects.
-fn padded_subnet(given: &str) -> Option<IpNet> {
-    let (address, length) = given.split_once('/')?;
-    let octets: Vec<u8> = address.split('.').map(number).collect::<Option<_>>()?;
-    IpNet::new(<[u8; 4]>::try_from(octets).ok()?.into(), number(length)?).ok()
+fn without_leading_zeros(octet: &str) -> String {
+    match octet.parse::<u8>() {
+        Ok(value) if octet.len() <= 3 && is_digits(octet) => value.to_string(),
+        _ => octet.to_string(),
+    }
 }
 
 /// Reads `24`, `/24` or `255.255.255.0`.

@@ -17,7 +17,7 @@ use std::time::Duration;
 use swarm_http::MAX_FRAME_BYTES;
 
 /// After the proxy has reset a stream, frames for it are still on their way, and must not count as errors. While its list is full, h2
-/// remembers no further reset, so the time is short.
+/// forgets the oldest reset.
 const RESET_MEMORY: Duration = Duration::from_secs(2);
 const REMEMBERED_RESETS: usize = 8 * MAX_STREAMS as usize;
 /// A browser can cancel all its streams several times while its uplink stalls. The limit is per round of `http2/input.rs`.

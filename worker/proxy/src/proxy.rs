@@ -4,6 +4,7 @@ use crate::client::{self, Accepted, Admission, Shared};
 use crate::limits::Limits;
 use crate::request_log::{LogPage, LogQuery, RecentResults};
 use crate::routes::{ResponseCount, Routes};
+use crate::tls::TlsAcceptor;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -14,7 +15,6 @@ use swarm_http::{RequestHistory, RouteTable};
 use swarm_model::{KeyText, Scheme, ServiceId, SiteName};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 

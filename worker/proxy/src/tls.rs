@@ -6,17 +6,21 @@
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use rustls::ServerConfig;
+use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::Ticketer;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::server::{Acceptor, ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::{Arc, LazyLock};
 use swarm_http::{HostMap, RouteTable};
 use swarm_model::pem::{ChainError, chain_and_key};
 use swarm_model::{KeyText, Scheme, SiteName};
-use tokio_rustls::TlsAcceptor;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::server::TlsStream;
 
 pub const ALPN_HTTP2: &[u8] = b"h2";
 
@@ -63,7 +67,12 @@ impl Certificates {
     }
 
     pub fn acceptor(self: Arc<Self>) -> Result<TlsAcceptor, rustls::Error> {
-        let mut config = ServerConfig::builder_with_provider(swarm_tls_provider::provider())
+        let usual = self.clone().config(swarm_tls_provider::without_p384())?;
+        Ok(TlsAcceptor { usual, with_p384: self.config(swarm_tls_provider::provider())? })
+    }
+
+    fn config(self: Arc<Self>, provider: Arc<CryptoProvider>) -> Result<Arc<ServerConfig>, rustls::Error> {
+        let mut config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
             .with_no_client_auth()
             .with_cert_resolver(self);
@@ -71,7 +80,24 @@ impl Certificates {
         // All suites are strong, but scanners report a server that has no preference.
         config.ignore_client_order = true;
         config.ticketer = Ticketer::new()?;
-        Ok(Arc::new(config).into())
+        Ok(Arc::new(config))
+    }
+}
+
+/// Uses the slow curve P-384 only with a client that supports no other.
+#[derive(Clone)]
+pub struct TlsAcceptor {
+    usual: Arc<ServerConfig>,
+    with_p384: Arc<ServerConfig>,
+}
+
+impl TlsAcceptor {
+    pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(self, socket: S) -> io::Result<TlsStream<S>> {
+        let start = LazyConfigAcceptor::new(Acceptor::default(), socket).await?;
+        let offered = start.client_hello().named_groups().unwrap_or_default();
+        let is_usual =
+            self.usual.crypto_provider().kx_groups.iter().any(|group| offered.contains(&group.name()));
+        start.into_stream(if is_usual { self.usual } else { self.with_p384 }).await
     }
 }
 

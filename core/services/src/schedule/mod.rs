@@ -104,7 +104,26 @@ fn read_cron(text: &str) -> Result<String, ScheduleError> {
         return Err(invalid(&format!("the step {step} exceeds the {values} values of its field")));
     }
     next_match(&cron, &TimeZone::utc(), 0).ok_or_else(|| invalid("no date matches it"))?;
-    Ok(fields.join(" "))
+    Ok(for_every_release(text))
+}
+
+/// Spells "the last such weekday of the month" so that old and new leaders read it alike. Old ones reject `1-5L`. They may have stored `5LL`
+/// or `5#2L`, which croner rejects.
+fn for_every_release(text: &str) -> String {
+    let mut fields: Vec<String> = text.split_whitespace().map(String::from).collect();
+    if let Some(weekdays) = fields.last_mut() {
+        *weekdays = weekdays.split(',').map(respell_last_weekday).collect::<Vec<_>>().join(",");
+    }
+    fields.join(" ")
+}
+
+fn respell_last_weekday(entry: &str) -> String {
+    match entry.strip_suffix(['L', 'l']) {
+        Some(days) if days.contains(['#', 'L', 'l', '-', '/', '*']) => {
+            format!("{}#L", days.split(['#', 'L', 'l']).next().unwrap_or_default())
+        }
+        _ => entry.into(),
+    }
 }
 
 /// Returns the step and its field's number of values. The parser accepts `*/90` as minutes, and takes it to mean hourly.
@@ -131,7 +150,7 @@ fn parse_cron(text: &str) -> Result<Cron, CronError> {
         .dom_and_dow(needs_both_days)
         .fixed_time_rule(FixedTimeRule::NoWildcard)
         .build()
-        .parse(text)
+        .parse(&for_every_release(text))
 }
 
 /// Also returns the name's standard spelling. The database is built in, so the result does not depend on the leader's host.

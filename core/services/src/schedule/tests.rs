@@ -64,6 +64,17 @@ fn day_field_that_begins_with_a_star_never_widens_the_other() {
 }
 
 #[test]
+fn last_weekday_is_read_and_stored_as_older_releases_read_it() {
+    let last_friday = schedule("0 2 * * 5L", "UTC");
+    assert_eq!(last_friday.cron.as_deref(), Some("0 2 * * 5L"));
+    for stored in ["0 2 * * 5L", "0 2 * * 5#2L", "0 2 * * 5ll"] {
+        let stored = JobSchedule { cron: Some(stored.into()), ..last_friday.clone() };
+        assert_eq!(next_due_ms(&stored, NEW_YEAR_MS), Some(NEW_YEAR_MS + 28 * 86_400_000 + 2 * 3_600_000));
+    }
+    assert_eq!(schedule("0 2 * * 0,1-5L", "UTC").cron.as_deref(), Some("0 2 * * 0,1-5#L"));
+}
+
+#[test]
 fn step_that_exceeds_its_field_is_rejected() {
     for cron in ["*/90 * * * *", "0 1,*/48 * * *", "0 0 */45 * *", "*/120 * * * * *"] {
         assert!(read_cron(cron).unwrap_err().to_string().contains("exceeds"), "{cron}");

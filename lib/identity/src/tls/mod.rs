@@ -16,7 +16,7 @@ use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use std::sync::Arc;
-use swarm_tls_provider::provider;
+use swarm_tls_provider::{provider, without_p384};
 
 pub(crate) const ALPN: &[u8] = b"h2";
 /// HTTP/2 with the limits of a transfer connection. Clients also offer [`ALPN`], which an older manager selects.
@@ -25,7 +25,7 @@ pub(crate) const ALPN_TRANSFER: &[u8] = b"swarm-transfer";
 /// For a manager's server. Clients may connect without a certificate, because joining nodes have none. A
 /// certificate must be issued by our CA.
 pub(crate) fn server(identity: &NodeIdentity) -> Result<ServerConfig, rustls::Error> {
-    let mut config = ServerConfig::builder_with_provider(provider())
+    let mut config = ServerConfig::builder_with_provider(without_p384())
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(client_verifier(identity)?)
         .with_single_cert(identity.chain.clone(), identity.key.for_tls())?;

@@ -111,6 +111,10 @@ async fn tls_resumption_is_not_offered() {
         let (_, session) = stream.get_ref();
         assert_eq!(session.tls13_tickets_received(), 0);
         assert_eq!(session.handshake_kind(), Some(HandshakeKind::Full));
+        assert_eq!(
+            session.negotiated_key_exchange_group().map(|group| group.name()),
+            Some(rustls::NamedGroup::X25519)
+        );
     }
 }
 

@@ -17,7 +17,7 @@ use crate::activity::Activity;
 use crate::limits::Limits;
 use crate::routes::Routes;
 use crate::tcp;
-use crate::tls::{ALPN_HTTP2, Certificates};
+use crate::tls::{ALPN_HTTP2, Certificates, TlsAcceptor};
 use session::Session;
 use socket::ClientSocket;
 use std::io;
@@ -31,7 +31,6 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
 use tokio_util::either::Either;
 
 /// A connection fails if the client acknowledges nothing for this long.
@@ -99,7 +98,6 @@ async fn handshake(socket: ClientSocket, tls: Option<TlsAcceptor>) -> io::Result
 
 /// Discards input until the client closes. Input for a closed socket causes a reset, which destroys the rest of the output.
 async fn linger(mut transport: Transport) -> io::Result<u64> {
-    // hyper omits this after a request with an `Upgrade` field.
     transport.shutdown().await?;
     tokio::io::copy(&mut into_stream(transport), &mut tokio::io::sink()).await
 }

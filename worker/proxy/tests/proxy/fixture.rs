@@ -216,10 +216,17 @@ impl Identity {
     }
 
     pub fn client(&self, version: &'static rustls::SupportedProtocolVersion) -> ClientConfig {
+        self.client_with(swarm_tls_provider::provider(), version)
+    }
+
+    pub fn client_with(
+        &self,
+        provider: std::sync::Arc<rustls::crypto::CryptoProvider>,
+        version: &'static rustls::SupportedProtocolVersion,
+    ) -> ClientConfig {
         let mut roots = RootCertStore::empty();
         roots.add(self.0.cert.der().clone()).unwrap();
-        let builder = ClientConfig::builder_with_provider(swarm_tls_provider::provider());
-        builder
+        ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[version])
             .unwrap()
             .with_root_certificates(roots)

@@ -1,6 +1,8 @@
 //! Handshakes and certificates.
 
 use crate::fixture::*;
+use rustls::crypto::CryptoProvider;
+use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
 use rustls::version::{TLS12, TLS13};
 use rustls::{Error, HandshakeKind};
 use swarm_model::KeyText;
@@ -19,6 +21,21 @@ async fn both_versions_serve_requests_and_resume_sessions() {
         assert_eq!(client.status().await, 200);
         let resumed = edge.tls("a.test", &config).await.unwrap();
         assert_eq!(resumed.get_ref().1.handshake_kind(), Some(HandshakeKind::Resumed));
+    }
+}
+
+#[tokio::test]
+async fn first_curve_of_a_client_is_accepted_in_one_round_trip() {
+    let edge = Edge::new().await;
+    let identity = Identity::new("a.test");
+    edge.certify(&[("a.test", &identity)]);
+    for kx_groups in [vec![X25519, SECP256R1, SECP384R1], vec![SECP256R1, SECP384R1], vec![SECP384R1]] {
+        let first = kx_groups[0].name();
+        let provider = CryptoProvider { kx_groups, ..(*swarm_tls_provider::provider()).clone() };
+        let stream = edge.tls("a.test", &identity.client_with(provider.into(), &TLS13)).await.unwrap();
+        let (_, session) = stream.get_ref();
+        assert_eq!(session.negotiated_key_exchange_group().unwrap().name(), first);
+        assert_eq!(session.handshake_kind(), Some(HandshakeKind::Full));
     }
 }
 
