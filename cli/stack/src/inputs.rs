@@ -65,11 +65,11 @@ pub(crate) fn decode_lossy(data: &[u8]) -> Result<(String, bool), String> {
     if data.len() > MAX_FILE_BYTES {
         return Err(format!("it exceeds the limit of {MAX_FILE_BYTES} bytes"));
     }
-    let exact = |text| (text, true);
-    let not_utf16 = |_| "it is not valid UTF-16".to_string();
     match data {
-        [0xff, 0xfe, rest @ ..] => String::from_utf16le(rest).map(exact).map_err(not_utf16),
-        [0xfe, 0xff, rest @ ..] => String::from_utf16be(rest).map(exact).map_err(not_utf16),
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
+            let text = swarm_model::text::decode(data).map_err(|_| "it is not valid UTF-16")?;
+            Ok((text.into_owned(), true))
+        }
         _ => Ok((String::from_utf8_lossy(data).into_owned(), std::str::from_utf8(data).is_ok())),
     }
 }

@@ -67,10 +67,13 @@ pub fn subnet(given: &str) -> Result<IpNet, String> {
 /// Reads a subnet, or an address as the subnet with only that address. Replicas read stored constraints with this, so it must accept
 /// the same texts in every release.
 pub fn address_or_subnet(given: &str) -> Option<IpNet> {
-    let Some((address, length)) = given.split_once('/') else {
-        return given.parse::<IpAddr>().ok().map(IpNet::from);
-    };
-    // ipnet rejects two forms that constraints may have: leading zeros, and a `::` that stands for no group.
+    let address = || given.parse::<IpAddr>().ok().map(IpNet::from);
+    given.parse().ok().or_else(address).or_else(|| irregular_subnet(given))
+}
+
+/// Reads two forms that ipnet rejects: leading zeros, and a `::` that stands for no group.
+fn irregular_subnet(given: &str) -> Option<IpNet> {
+    let (address, length) = given.split_once('/')?;
     let (groups, last) = address.split_at(address.rfind(':').map_or(0, |at| at + 1));
     let octets: Vec<String> = last.split('.').map(without_leading_zeros).collect();
     let text = format!("{groups}{}/{length}", octets.join("."));
