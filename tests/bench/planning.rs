@@ -168,6 +168,7 @@ impl Cluster {
             routes: Vec::new(),
             images: Vec::new(),
             has_project_files: false,
+            has_project_volumes: false,
             backups: Default::default(),
             hook_steps: 0,
             canaries: 0,

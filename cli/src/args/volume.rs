@@ -31,9 +31,9 @@ pub enum VolumeCommand {
     Restore(VolumeRestoreArgs),
     /// Write the files of a volume to a tar archive
     Export(VolumeExportArgs),
-    /// Fill a volume from an uncompressed tar archive
+    /// Fill a volume from a directory or an uncompressed tar archive
     ///
-    /// The volume changes only after the whole archive has been unpacked and verified. No container may be using it.
+    /// The volume changes only after all files have been unpacked and verified. No container may be using it.
     Import(VolumeImportArgs),
     /// Delete volumes with their data
     #[command(visible_alias = "remove")]
@@ -128,8 +128,8 @@ pub struct VolumeImportArgs {
     /// Volume name, as shown by `volume ls`
     #[arg(value_name = "NAME", value_parser = reference)]
     pub name: String,
-    /// Archive to read, or `-` for standard input
-    #[arg(value_name = "FILE")]
+    /// Directory or archive to read, or `-` for standard input
+    #[arg(value_name = "PATH")]
     pub file: PathBuf,
 }
 

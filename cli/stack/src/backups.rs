@@ -8,6 +8,7 @@ use swarm_model::BACKUP_LABEL_PREFIX;
 use swarm_services::{read_backup_policy, read_backups};
 use swarm_spec::ServiceSpec;
 
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VolumeBackup {
     at: At,
     label: String,

@@ -4,6 +4,10 @@ use crate::At;
 use swarm_spec::path::clean;
 use swarm_spec::{Mount, MountType};
 
+const FILE_SUFFIXES: &str = "cfg cnf conf crt db env hcl htaccess htpasswd html ini js json key log pem php properties py rb sh sock \
+                             sql sqlite sqlite3 toml txt xml yaml yml";
+const FILE_NAMES: [&str; 3] = ["caddyfile", "corefile", "htpasswd"];
+
 /// The source of a bind mount that depends on where the client runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientPath {
@@ -16,6 +20,16 @@ pub struct ClientPath {
     pub target: String,
     /// No symbolic link may lead out of this directory: the project's, or the parent that the path names with `..`.
     pub boundary: String,
+    pub if_missing: IfMissing,
+}
+
+/// What the stack file says about a path that does not exist.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IfMissing {
+    /// It is to be created as a directory.
+    Directory,
+    /// The mount has `create_host_path: false`, or its names are those of a file.
+    Mistake,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,12 +64,27 @@ impl ClientPath {
             absolute: mount.source.clone(),
             target: mount.target.clone(),
             boundary,
+            if_missing: if names_file(written, &mount.target) {
+                IfMissing::Mistake
+            } else {
+                IfMissing::Directory
+            },
         })
     }
 
     pub(crate) fn is_source_of(&self, mount: &Mount) -> bool {
         mount.kind == Some(MountType::Bind) && clean(&mount.source) == clean(&self.absolute)
     }
+}
+
+/// Compose creates a directory in place of a forgotten file. As a volume, that mistake would be permanent.
+fn names_file(source: &str, target: &str) -> bool {
+    let is_file_name = |path: &str| {
+        let name = path.rsplit('/').next().unwrap_or_default().to_ascii_lowercase();
+        name.rsplit_once('.').is_some_and(|(_, suffix)| FILE_SUFFIXES.split(' ').any(|known| known == suffix))
+            || FILE_NAMES.contains(&name.as_str())
+    };
+    !source.ends_with('/') && (is_file_name(source) || is_file_name(target))
 }
 
 /// Returns the deepest directory that contains both paths, and the way from `project` to `path`.

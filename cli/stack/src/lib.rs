@@ -8,7 +8,7 @@
 //! - `load/`: reads stack files
 //! - `plan/`: computes the steps of a deploy
 //! - `build/`: describes the images to build
-//! - `project_mounts/`: decides which bind mounts travel with a release
+//! - `project_mounts/`: decides which bind mounts travel with a release, and which become volumes
 //! - `release/`: turns a release back into a stack
 
 mod backups;

@@ -1,6 +1,6 @@
 //! Volumes and mounts, in the short and long syntax.
 
-use crate::client_path::ClientPath;
+use crate::client_path::{ClientPath, IfMissing};
 use crate::fields::{self, Fields, Findings};
 use crate::objects::Volume;
 use crate::scope::Scope;
@@ -82,7 +82,7 @@ fn volume(item: &Node, scope: &Scope<'_>, findings: &Findings) -> Option<Mount> 
         }
     };
     let mount = mount.map_err(|error| findings.error(item.at, error)).ok()?;
-    resolve(mount, item.at, scope, findings)
+    resolve(mount, item, scope, findings)
 }
 
 fn empty_source(at: At, findings: &Findings) -> String {
@@ -199,12 +199,14 @@ fn tmpfs_options(fields: &Fields<'_>) -> TmpfsOptions {
 }
 
 /// Replaces the source by the volume's name or an absolute path.
-fn resolve(mut mount: Mount, at: At, scope: &Scope<'_>, findings: &Findings) -> Option<Mount> {
+fn resolve(mut mount: Mount, item: &Node, scope: &Scope<'_>, findings: &Findings) -> Option<Mount> {
+    let at = item.at;
     match (mount.kind, mount.source.as_str()) {
         (Some(MountType::Bind), "") => {
             findings.error(at, "a bind mount requires `source`, the path on the host")
         }
         (Some(MountType::Bind), path) => {
+            let must_exist = item.get("bind").is_some() && !mount.bind.create_mountpoint;
             // A CI job runs in a different directory each time, so a database would start on a new, empty one.
             if scope.is_remote && !path.starts_with('/') {
                 mount.bind.create_mountpoint = false;
@@ -219,7 +221,12 @@ fn resolve(mut mount: Mount, at: At, scope: &Scope<'_>, findings: &Findings) -> 
             let source = if path.starts_with('/') { absolute } else { clean(&absolute) };
             let written = std::mem::replace(&mut mount.source, source);
             let project = (scope.inputs.absolute)("./");
-            scope.client_paths.borrow_mut().extend(ClientPath::of(&mount, at, &written, &project));
+            if let Some(mut path) = ClientPath::of(&mount, at, &written, &project) {
+                if must_exist {
+                    path.if_missing = IfMissing::Mistake;
+                }
+                scope.client_paths.borrow_mut().push(path);
+            }
         }
         (Some(MountType::Image), "") => findings.error(at, "an image mount requires `source`, the image"),
         (Some(MountType::Image), _) | (_, "") => {}

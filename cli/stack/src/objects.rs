@@ -11,6 +11,7 @@ use swarm_model::STACK_LABEL;
 use swarm_spec::{Driver, VolumeOptions};
 
 pub struct Volume {
+    pub at: At,
     pub name: String,
     pub options: VolumeOptions,
     /// The positions of the values that say where its data is stored.
@@ -83,10 +84,11 @@ fn volume(key: &str, fields: &Fields<'_>, inputs: &Inputs<'_>) -> Volume {
     let locations = [fields.peek("name"), below("external", "name"), below("driver_opts", "device")];
     let locations = locations.into_iter().flatten().map(|node| node.at).collect();
     let (name, is_external) = name_of(fields, key, inputs.stack);
+    let at = fields.at;
     let backup = backups::read(fields);
     if is_external {
         ignore_for_external(fields, &keys::VOLUME);
-        return Volume { name, locations, backup, options: VolumeOptions::default() };
+        return Volume { at, name, locations, backup, options: VolumeOptions::default() };
     }
     let mut driver = Driver {
         name: fields.text("driver").unwrap_or_default(),
@@ -104,5 +106,11 @@ fn volume(key: &str, fields: &Fields<'_>, inputs: &Inputs<'_>) -> Volume {
         *device = (inputs.absolute)(device);
     }
     let labels = with_namespace(fields.labels("labels"), inputs.stack);
-    Volume { name, locations, backup, options: VolumeOptions { labels, driver, ..VolumeOptions::default() } }
+    Volume {
+        at,
+        name,
+        locations,
+        backup,
+        options: VolumeOptions { labels, driver, ..VolumeOptions::default() },
+    }
 }

@@ -7,6 +7,7 @@ use crate::inputs::{Inputs, Options};
 use crate::network_drivers;
 use crate::networks::{read_networks, used_networks};
 use crate::objects::{backed_up, read_volumes};
+use crate::project_mounts::DeclaredVolume;
 use crate::redirects::check_loops;
 use crate::relations::resolve;
 use crate::routes::{check_protocols, share_certificates};
@@ -61,11 +62,10 @@ pub fn read_sections(
     for (service, entry) in services.iter().zip(entries.clone()) {
         findings.in_service(&entry.key, || gates::check(service, &entry.node, findings));
     }
-    backups::note_unmounted(
-        services.iter().map(|service| &service.spec),
-        backed_up(&scope.volumes),
-        findings,
-    );
+    let project_volumes = DeclaredVolume::find(&scope, &services, findings);
+    let others =
+        backed_up(&scope.volumes).filter(|(name, _)| project_volumes.iter().all(|own| own.name != *name));
+    backups::note_unmounted(services.iter().map(|service| &service.spec), others, findings);
     let (builds, build_names) = select_builds(&mut services, entries, root, &scope, findings);
     check_protocols(&services, findings);
     share_certificates(&mut services, findings);
@@ -81,6 +81,7 @@ pub fn read_sections(
         builds,
         build_names,
         inactive_services: Vec::new(),
+        project_volumes,
         notes: Vec::new(),
         sources: Vec::new(),
         restores: None,

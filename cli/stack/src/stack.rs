@@ -5,6 +5,7 @@ use crate::build::{Build, ImageSource, OptionalBuild};
 use crate::client_path::ClientPath;
 use crate::gate_labels::{replace_step_images, step_images};
 use crate::problem::Problem;
+use crate::project_mounts::DeclaredVolume;
 use std::collections::BTreeMap;
 use swarm_model::{BACKUP_LABEL_PREFIX, CANARY_LABEL, NetworkSpec, PRE_START_LABEL, SecretOrConfigKind};
 use swarm_spec::{MountType, ServiceSpec, image};
@@ -91,6 +92,8 @@ pub struct Stack {
     pub build_names: BTreeMap<String, ImageSource>,
     /// The full names of the services that are left out because none of their profiles is active.
     pub inactive_services: Vec<String>,
+    /// The top-level `volumes` that are named after a directory of the project, and that no service mounts by its key.
+    pub project_volumes: Vec<DeclaredVolume>,
     /// Keys that have no effect, and variables without a value.
     pub notes: Vec<Problem>,
     /// The names of the files, for the positions.

@@ -20,7 +20,7 @@ use swarm_state::State;
 
 /// swarmd acts on labels with these prefixes, such as `swarm.socket` and `swarm.publish`.
 const RESERVED_LABEL_PREFIXES: [&str; 2] = ["swarm.", "com.docker.swarm."];
-const ALLOWED_LABELS: [&str; 13] = [
+const ALLOWED_LABELS: [&str; 14] = [
     "swarm.allow-from",
     "swarm.allow-from.mode",
     "swarm.canary",
@@ -34,6 +34,7 @@ const ALLOWED_LABELS: [&str; 13] = [
     "swarm.share-volumes",
     swarm_model::REGRESSION_CHECK_LABEL,
     swarm_model::RESCHEDULE_AFTER_LABEL,
+    swarm_services::PROJECT_VOLUME_LABEL,
 ];
 const ALLOWED_NETWORK_OPTIONS: [&str; 3] = ["encrypted", "mtu", "vip"];
 

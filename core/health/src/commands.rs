@@ -9,29 +9,19 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::net::IpAddr;
 use ipnet::IpNet;
-use swarm_model::TUNNEL_DEVICE;
-
-/// Quotes a word for a shell. Names of interfaces, directories and chains may have characters that are special to
-/// the shell.
-fn quote(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@%+=,".contains(c);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.into(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
-}
+use swarm_model::{TUNNEL_DEVICE, shell_word};
 
 // --- Interfaces, routes and settings of a host
 
 /// `gateway`: the gateway of the default route. The kernel has removed that route together with the address.
 pub fn add_address(address: IpNet, interface: &str, gateway: Option<IpAddr>) -> String {
-    format!("ip address add {address} dev {}{}", quote(interface), default_route(interface, gateway))
+    format!("ip address add {address} dev {}{}", shell_word(interface), default_route(interface, gateway))
 }
 
 /// `gateway`: the gateway of the default route. The kernel removed that route when the interface went down.
 /// `address`: the node's address, if the kernel has removed it too.
 pub fn set_up(interface: &str, address: Option<IpNet>, gateway: Option<IpAddr>) -> String {
-    let name = quote(interface);
+    let name = shell_word(interface);
     let address = address.map(|address| format!(" && ip address replace {address} dev {name}"));
     format!("ip link set {name} up{}{}", address.unwrap_or_default(), default_route(interface, gateway))
 }
@@ -39,28 +29,28 @@ pub fn set_up(interface: &str, address: Option<IpNet>, gateway: Option<IpAddr>) 
 fn default_route(interface: &str, gateway: Option<IpAddr>) -> String {
     let route = |gateway: IpAddr| {
         let ip = if gateway.is_ipv4() { "ip" } else { "ip -6" };
-        format!(" && {ip} route replace default via {gateway} dev {}", quote(interface))
+        format!(" && {ip} route replace default via {gateway} dev {}", shell_word(interface))
     };
     gateway.map(route).unwrap_or_default()
 }
 
 /// Lets the kernel check again whether another machine has the address.
 pub fn add_address_again(address: IpNet, interface: &str) -> String {
-    let name = quote(interface);
+    let name = shell_word(interface);
     format!("ip address del {address} dev {name}; ip address add {address} dev {name}")
 }
 
 pub fn remove_route(route: IpNet, interface: &str) -> String {
     let ip = if route.addr().is_ipv4() { "ip" } else { "ip -6" };
-    format!("{ip} route del {route} dev {}", quote(interface))
+    format!("{ip} route del {route} dev {}", shell_word(interface))
 }
 
 pub fn remove_neighbour(ip: IpAddr, interface: &str) -> String {
-    format!("{} neigh del {ip} dev {}", if ip.is_ipv4() { "ip" } else { "ip -6" }, quote(interface))
+    format!("{} neigh del {ip} dev {}", if ip.is_ipv4() { "ip" } else { "ip -6" }, shell_word(interface))
 }
 
 pub fn set_mtu(interface: &str, mtu: u32) -> String {
-    format!("ip link set dev {} mtu {mtu}", quote(interface))
+    format!("ip link set dev {} mtu {mtu}", shell_word(interface))
 }
 
 pub fn turn_encryption_on() -> String {
@@ -80,7 +70,7 @@ pub fn accept_tunnel() -> [(&'static str, String); 4] {
 
 /// swarmd sets this at each start, so the command need not outlast a reboot.
 pub fn forward_from(interface: &str) -> String {
-    format!("sysctl -w {}=1", quote(&setting(interface, "forwarding")))
+    format!("sysctl -w {}=1", shell_word(&setting(interface, "forwarding")))
 }
 
 pub fn loosen_reverse_path(interface: &str) -> String {
@@ -102,11 +92,11 @@ fn setting(interface: &str, name: &str) -> String {
 /// output becomes the file. The prefix `zz-` sorts the file after others in that directory, so that it overrides them.
 fn set_persistently(setting: &str, value: u64) -> String {
     let file = format!("/etc/sysctl.d/zz-{}.conf", setting.replace('/', "."));
-    format!("sysctl -w {}={value} >{}", quote(setting), quote(&file))
+    format!("sysctl -w {}={value} >{}", shell_word(setting), shell_word(&file))
 }
 
 pub fn remount_writable(directory: &str) -> String {
-    format!("mount -o remount,rw \"$(findmnt -n -o TARGET -T {})\"", quote(directory))
+    format!("mount -o remount,rw \"$(findmnt -n -o TARGET -T {})\"", shell_word(directory))
 }
 
 pub fn share_mounts() -> String {
@@ -240,7 +230,7 @@ pub fn let_sandboxes_pass(table: &str, chain: &str) -> String {
         insert("oifname swarm_gwbridge ct state established,related"),
         insert("oifname swarm_gwbridge ct status dnat"),
     ];
-    format!("nft {}", quote(&rules.join("; ")))
+    format!("nft {}", shell_word(&rules.join("; ")))
 }
 
 // --- The cluster
@@ -284,7 +274,7 @@ pub fn remove_manager(node: &str) -> String {
 }
 
 pub fn promote_nodes(nodes: &[&str]) -> String {
-    let nodes: Vec<String> = nodes.iter().copied().map(quote).collect();
+    let nodes: Vec<String> = nodes.iter().copied().map(shell_word).collect();
     format!("swarmctl node promote {}", nodes.join(" "))
 }
 
@@ -338,16 +328,17 @@ pub fn resume_backups() -> String {
 
 /// `None`: everything.
 pub fn back_up(volume: Option<&str>) -> String {
-    volume
-        .map_or("swarmctl volume backup".into(), |volume| format!("swarmctl volume backup {}", quote(volume)))
+    volume.map_or("swarmctl volume backup".into(), |volume| {
+        format!("swarmctl volume backup {}", shell_word(volume))
+    })
 }
 
 pub fn restore_volume(host: &str, volume: &str) -> String {
-    format!("swarmctl volume restore --node {} {}", quote(host), quote(volume))
+    format!("swarmctl volume restore --node {} {}", shell_word(host), shell_word(volume))
 }
 
 pub fn replace_node(host: &str) -> String {
-    format!("swarmctl node replace {} NODE", quote(host))
+    format!("swarmctl node replace {} NODE", shell_word(host))
 }
 
 pub fn list_volumes() -> String {
@@ -355,11 +346,11 @@ pub fn list_volumes() -> String {
 }
 
 pub fn import_volume(host: &str, volume: &str) -> String {
-    format!("swarmctl volume import --node {} {} FILE", quote(host), quote(volume))
+    format!("swarmctl volume import --node {} {} FILE", shell_word(host), shell_word(volume))
 }
 
 pub fn forget_volume(host: &str, volume: &str) -> String {
-    format!("swarmctl volume forget --node {} {}", quote(host), quote(volume))
+    format!("swarmctl volume forget --node {} {}", shell_word(host), shell_word(volume))
 }
 
 pub fn show_service_logs(service: &str) -> String {
@@ -367,12 +358,12 @@ pub fn show_service_logs(service: &str) -> String {
 }
 
 pub fn show_failed_requests(host: &str) -> String {
-    format!("swarmctl route logs --failed --tail 20 {}", quote(host))
+    format!("swarmctl route logs --failed --tail 20 {}", shell_word(host))
 }
 
 /// The new subnet comes from the default address pools.
 pub fn add_subnet(network: &str, prefix: u32) -> String {
-    format!("swarmctl network update --subnet-add 0.0.0.0/{prefix} {}", quote(network))
+    format!("swarmctl network update --subnet-add 0.0.0.0/{prefix} {}", shell_word(network))
 }
 
 pub fn add_address_pool() -> String {
@@ -396,7 +387,7 @@ pub fn roll_service_back(service: &str) -> String {
 }
 
 pub fn roll_stack_back(stack: &str) -> String {
-    format!("swarmctl stack rollback {}", quote(stack))
+    format!("swarmctl stack rollback {}", shell_word(stack))
 }
 
 pub fn promote_service(service: &str) -> String {
@@ -404,7 +395,7 @@ pub fn promote_service(service: &str) -> String {
 }
 
 pub fn push_image(stack: Option<&str>) -> String {
-    let stack = stack.map(|stack| format!(" --stack {}", quote(stack))).unwrap_or_default();
+    let stack = stack.map(|stack| format!(" --stack {}", shell_word(stack))).unwrap_or_default();
     format!("swarmctl image push{stack} --name NAME IMAGE")
 }
 
@@ -423,7 +414,7 @@ pub enum Workload<'a> {
 
 /// A container image may lack `ip`, so the command uses the host's binary.
 pub fn remove_foreign_address(workload: Workload<'_>, address: IpNet, interface: &str) -> String {
-    let command = format!("ip address del {address} dev {}", quote(interface));
+    let command = format!("ip address del {address} dev {}", shell_word(interface));
     match workload {
         Workload::Sandbox(name) => format!("swarmctl sandbox exec {name} -- {command}"),
         Workload::Container(name) => {
@@ -447,7 +438,7 @@ const DOCKER: &str = "docker -H unix:///var/run/docker.sock";
 
 /// Directs the commands in a fix to the engine that swarmd is configured to use.
 pub(crate) fn at_engine(fix: &str, socket: &str) -> String {
-    fix.replace(DOCKER, &format!("docker -H {}", quote(&format!("unix://{socket}"))))
+    fix.replace(DOCKER, &format!("docker -H {}", shell_word(&format!("unix://{socket}"))))
 }
 
 pub fn leave_docker_swarm(is_manager: bool) -> String {
@@ -455,11 +446,11 @@ pub fn leave_docker_swarm(is_manager: bool) -> String {
 }
 
 pub fn unpause_container(name: &str) -> String {
-    format!("{DOCKER} unpause {}", quote(name))
+    format!("{DOCKER} unpause {}", shell_word(name))
 }
 
 pub fn remove_docker_network(name: &str) -> String {
-    format!("{DOCKER} network rm {}", quote(name))
+    format!("{DOCKER} network rm {}", shell_word(name))
 }
 
 /// Shows how much space the engine's images, containers and volumes use. It deletes nothing.

@@ -84,6 +84,9 @@ pub struct StoredSpec {
     /// True if some of `images` hold project files. Since `PROJECT_FILES_LEVEL`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub has_project_files: bool,
+    /// True if some of `local_volumes` stand in for directories of a project. Since `PROJECT_VOLUMES_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub has_project_volumes: bool,
     /// The number of steps in its label `swarm.pre-start`. This field and the next exist since `RELEASES_LEVEL`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub hook_steps: u32,
@@ -558,6 +561,7 @@ impl StoredSpec {
             (!self.images.is_empty(), IMAGES_LEVEL),
             (self.has_gates(), RELEASES_LEVEL),
             (self.has_project_files, crate::PROJECT_FILES_LEVEL),
+            (self.has_project_volumes, crate::PROJECT_VOLUMES_LEVEL),
             (!self.backups.is_empty(), crate::BACKUPS_LEVEL),
         ]))
     }

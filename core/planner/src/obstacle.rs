@@ -6,8 +6,9 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{
     Availability, BOUND_PORTS_LEVEL, Constraint, DnsName, HostBinding, IMAGES_LEVEL, Node, NodeState,
-    POLICY_LEVEL, PROJECT_FILES_LEVEL, READ_SOCKET_LEVEL, RELEASES_LEVEL, ROUTES_LEVEL, STREAMS_LEVEL,
-    Service, SlotId, StoredSpec, Task, TaskId, has_read_socket, is_one_off, needs_policy_level,
+    POLICY_LEVEL, PROJECT_FILES_LEVEL, PROJECT_VOLUMES_LEVEL, READ_SOCKET_LEVEL, RELEASES_LEVEL,
+    ROUTES_LEVEL, STREAMS_LEVEL, Service, SlotId, StoredSpec, Task, TaskId, has_read_socket, is_one_off,
+    needs_policy_level,
 };
 use swarm_state::State;
 
@@ -375,7 +376,9 @@ pub fn mismatch(state: &State, spec: &StoredSpec, node: &Node) -> Option<Obstacl
     if node.features < ROUTES_LEVEL && !spec.route_ports().is_empty() {
         return Some(Obstacle::NoRoutes);
     }
-    if node.features < PROJECT_FILES_LEVEL && spec.has_project_files {
+    if (node.features < PROJECT_FILES_LEVEL && spec.has_project_files)
+        || (node.features < PROJECT_VOLUMES_LEVEL && spec.has_project_volumes)
+    {
         return Some(Obstacle::NoProjectFiles);
     }
     if node.features < IMAGES_LEVEL && !spec.images.is_empty() {

@@ -454,6 +454,7 @@ fn spec(name: &str, mode: ServiceMode) -> StoredSpec {
         routes: Vec::new(),
         images: Vec::new(),
         has_project_files: false,
+        has_project_volumes: false,
         backups: Default::default(),
         hook_steps: 0,
         canaries: 0,

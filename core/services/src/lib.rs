@@ -41,6 +41,7 @@ mod ownership;
 mod placeholders;
 mod plain_restart;
 mod probe_gate;
+mod project_volume;
 mod redact;
 mod replica_volumes;
 mod restart;
@@ -99,6 +100,10 @@ pub use ownership::{
 pub use plain_restart::may_skip_hook;
 pub use probe_gate::{
     GateCheck, OpenPort, Probe, ProbeFailure, ProbeGate, Rechecks, Unchecked, checks_regressions, is_gated,
+};
+pub use project_volume::{
+    ContainerUser, InitialDirectory, Ownership, PROJECT_VOLUME_LABEL, ProjectVolumeMount,
+    project_volume_name, project_volume_path,
 };
 pub use redact::{SpecView, document_without_labels, is_stack_label, template_without_labels};
 pub use replica_volumes::{

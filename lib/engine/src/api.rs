@@ -188,6 +188,9 @@ pub struct HealthConfig {
 pub struct ContainerConfig {
     #[serde(deserialize_with = "null_as_default")]
     pub labels: HashMap<String, String>,
+    /// `USER[:GROUP]`, from the image unless it is set. Empty: root.
+    #[serde(deserialize_with = "null_as_default")]
+    pub user: String,
     /// Includes the settings from the image.
     #[serde(deserialize_with = "null_as_default")]
     pub healthcheck: HealthConfig,

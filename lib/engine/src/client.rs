@@ -153,6 +153,15 @@ impl DockerClient {
         self.transport.slow_request(Method::POST, &path, String::new()).await.map(drop)
     }
 
+    /// Reads `/etc/passwd` of a container, which need not run. Empty unless that is a regular file.
+    pub async fn read_passwd(&self, id: &str) -> Result<String, DockerError> {
+        let path = format!("/containers/{}/archive?path=/etc/passwd", checked_id(id)?);
+        let archive = self.request_locked(Method::GET, &path, String::new()).await?;
+        let text =
+            first_file(&archive).map_err(|e| DockerError::Unreadable { path, error: e.to_string() })?;
+        Ok(String::from_utf8_lossy(&text).into_owned())
+    }
+
     /// Reads a container's log. `query`: as in the engine's API.
     pub async fn read_log(&self, id: &str, query: &str) -> Result<Pieces, DockerError> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"=&%._-".contains(&byte);
@@ -364,6 +373,14 @@ fn checked_id(id: &str) -> Result<&str, DockerError> {
 fn filter(key: &str, values: &[&str]) -> String {
     let filters = json!({ key: values }).to_string();
     format!("filters={}", utf8_percent_encode(&filters, NON_ALPHANUMERIC))
+}
+
+fn first_file(archive: &[u8]) -> std::io::Result<Vec<u8>> {
+    let mut data = Vec::new();
+    if let Some(entry) = tar::Archive::new(archive).entries()?.next() {
+        std::io::copy(&mut entry?, &mut data)?;
+    }
+    Ok(data)
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ mod feature_levels;
 mod main_path;
 mod managers;
 mod project_files;
+mod project_volumes;
 mod restore;
 mod uploads;
 

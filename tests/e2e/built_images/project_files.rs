@@ -90,6 +90,7 @@ mod slow {
             let project = project.connect(manager, ADMIN)?;
             write_site(&project)?;
             fs::create_dir(project.path("src"))?;
+            project.write("src/main.py", "")?;
             fs::create_dir(project.path("keys"))?;
             fs::copy(project.path("../identity-h1"), project.path("keys/ci"))?;
             symlink("../tmp", project.path("link"))?;
@@ -99,11 +100,17 @@ mod slow {
                 &project,
                 &[service(
                     "web",
-                    "build: ., volumes: ['./src:/a', './db:/b', './link:/c:ro', './keys:/d:ro']",
+                    "build: ., volumes: ['./src:/a', './db.sqlite:/b', './link:/c:ro', './keys:/d:ro']",
                 )],
             )?;
-            let causes =
-                ["compose.yaml:2", "./src", "`:ro`", "./db", "leads out of the project", "identity file"];
+            let causes = [
+                "compose.yaml:2",
+                "./src",
+                "`:ro`",
+                "./db.sqlite",
+                "leads out of the project",
+                "identity file",
+            ];
             project.ctl(DEPLOY)?.refused_naming(&[code::FAILED], &causes)?;
             ensure!(manager.ctl("service ls -q")?.ok()?.is_empty());
 

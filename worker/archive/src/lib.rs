@@ -34,4 +34,4 @@ pub use owners::{IdKind, MapId};
 pub use pack::{Changes, Holes, pack, verify};
 pub use unpack::unpack;
 pub use version::{Tally, TreeVersion};
-pub use walk::{DiskUsage, disk_usage};
+pub use walk::{DiskUsage, disk_usage, open_directory};

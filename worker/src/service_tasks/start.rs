@@ -305,6 +305,7 @@ async fn start_container(
     let starting = async {
         // Somebody may have created the volume in between. Now the container keeps it from being replaced.
         check_volumes(host, docker, task).await?;
+        data::prepare_project_volumes(docker, task, &container).await?;
         for (network, endpoint) in &request.more_networks {
             docker.connect_with(network, &container, endpoint).await?;
         }

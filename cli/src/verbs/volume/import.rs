@@ -1,5 +1,6 @@
-//! `volume import`: fills a volume from a tar archive.
+//! `volume import`: fills a volume from a directory or a tar archive.
 
+use super::directory::DirectoryArchive;
 use super::{failure, open};
 use crate::args::volume::VolumeImportArgs;
 use crate::client::Target;
@@ -7,6 +8,7 @@ use crate::error::{CliError, exit};
 use crate::stdio::{print, print_warnings};
 use std::fs::File;
 use std::io::{self, IsTerminal, Read};
+use std::path::Path;
 use swarm_proto::stream::{CHUNK_BYTES, StreamSender, broken};
 use swarm_proto::v1::{self, volume_request::Action};
 use tokio::sync::mpsc;
@@ -17,7 +19,7 @@ const QUEUED_CHUNKS: usize = 4;
 pub async fn run(target: &Target, args: VolumeImportArgs) -> Result<(), CliError> {
     let unreadable = |e: io::Error| CliError::Failed(format!("cannot read {}: {e}", args.file.display()));
     let input: Box<dyn Read + Send> = if args.file.as_os_str() != "-" {
-        Box::new(File::open(&args.file).map_err(unreadable)?)
+        open_path(&args.file).map_err(unreadable)?
     } else if io::stdin().is_terminal() {
         return Err(CliError::Usage("cannot read an archive from a terminal".into())
             .with_help("name a file, or use a pipe"));
@@ -36,6 +38,10 @@ pub async fn run(target: &Target, args: VolumeImportArgs) -> Result<(), CliError
     stream.rx.data().await?;
     print_warnings(&response.warnings);
     print(&format!("Imported volume {} on {}.\n", args.name, response.hostname))
+}
+
+fn open_path(path: &Path) -> io::Result<Box<dyn Read + Send>> {
+    if path.is_dir() { Ok(Box::new(DirectoryArchive::open(path)?)) } else { Ok(Box::new(File::open(path)?)) }
 }
 
 fn import_failure(status: Status) -> CliError {

@@ -1,6 +1,7 @@
 //! Commands about the local volumes of services.
 
 mod adopt;
+mod directory;
 mod export;
 mod forget;
 mod import;

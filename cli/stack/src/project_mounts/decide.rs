@@ -1,13 +1,23 @@
-//! Decides whether a mount of a client's path is shipped, stays a bind mount, or is rejected.
+//! Decides what one mount of a client's path becomes, if no volume has that path yet.
 
-use super::{Anchor, ProjectMount};
-use swarm_spec::ServiceSpec;
+use super::{Anchor, IfMissing, ProjectMount};
+use swarm_services::InitialDirectory;
+use swarm_spec::{DataKind, DataMount, ServiceSpec};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OnClient {
     Missing,
     File,
+    /// A directory without files: itself, and then the directories in it.
+    Empty(Vec<InitialDirectory>),
+    /// A directory with files.
     Directory,
+}
+
+impl OnClient {
+    pub(super) fn is_directory(&self) -> bool {
+        matches!(self, Self::Empty(_) | Self::Directory)
+    }
 }
 
 /// How many of the nodes that may run the service have the path.
@@ -19,7 +29,7 @@ pub struct OnNodes {
     pub unknown: usize,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct Circumstances<'c> {
     pub on_client: OnClient,
     pub on_nodes: OnNodes,
@@ -36,29 +46,36 @@ impl Circumstances<'_> {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Decision {
+pub(super) enum Decision {
     Ship,
     /// Each task gets that path of its node.
     Bind,
-    /// The text has the cause and the fix.
+    Volume,
+    /// It could be a volume, which would lack the client's files.
+    Import,
+    /// It could be a volume, which would lack the files that the service has there now.
+    Displace(DataMount),
+    /// The text follows the mount's name, and has the cause and the fix.
     Reject(String),
 }
 
 impl ProjectMount<'_> {
-    pub fn decide(&self, circumstances: &Circumstances<'_>) -> Decision {
-        let Circumstances { on_client, on_nodes, deployed, is_remote } = *circumstances;
-        let OnNodes { present, unknown, .. } = on_nodes;
+    pub(super) fn decide(&self, circumstances: &Circumstances<'_>) -> Decision {
+        let Circumstances { on_client, on_nodes, deployed, is_remote } = circumstances;
+        let OnNodes { present, unknown, .. } = *on_nodes;
         // A mount keeps its meaning when nodes come and go. Only one that cannot work anywhere is decided again.
         if deployed.is_some_and(|spec| self.is_bound_in(spec)) && (present + unknown > 0 || !is_remote) {
             return Decision::Bind;
         }
         // A copy would never get what the writer adds, such as renewed certificates.
-        if self.has_writer && on_client == OnClient::Directory && present > 0 {
+        if self.has_writer && on_client.is_directory() && present > 0 {
             return Decision::Bind;
         }
-        match self.obstacle(on_client) {
-            None => self.decide_shippable(circumstances),
-            Some(obstacle) => self.decide_unshippable(circumstances, obstacle),
+        let is_shippable = *on_client == OnClient::File || (on_client.is_directory() && self.is_read_only);
+        if is_shippable && self.path.anchor != Anchor::Home {
+            self.decide_shippable(circumstances)
+        } else {
+            self.decide_unshippable(circumstances)
         }
     }
 
@@ -74,16 +91,16 @@ impl ProjectMount<'_> {
         }
         // The node's file may be a database.
         match deployed.and_then(|spec| self.other_source_in(spec)).filter(|_| !self.is_read_only) {
-            Some(source) => self.reject(&format!(
+            Some(source) => Decision::Reject(format!(
                 "would replace {source} of its node with a read-only copy; add `:ro` to ship the file, or mount that absolute path"
             )),
             None => Decision::Ship,
         }
     }
 
-    fn decide_unshippable(&self, circumstances: &Circumstances<'_>, obstacle: &str) -> Decision {
-        let Circumstances { on_client, on_nodes, deployed, is_remote } = *circumstances;
-        let is_missing = on_client == OnClient::Missing;
+    fn decide_unshippable(&self, circumstances: &Circumstances<'_>) -> Decision {
+        let Circumstances { on_nodes, deployed, is_remote, .. } = *circumstances;
+        let is_missing = circumstances.on_client == OnClient::Missing;
         let is_created = match self.path.anchor {
             Anchor::Project => is_missing && !is_remote,
             Anchor::Absolute => is_missing || !is_remote,
@@ -94,39 +111,33 @@ impl ProjectMount<'_> {
             return Decision::Bind;
         }
         // Following the usual advice would leave the data behind.
-        match deployed.and_then(|spec| self.other_source_in(spec)) {
-            Some(source) => self.reject(&format!(
+        if let Some(source) = deployed.and_then(|spec| self.other_source_in(spec)) {
+            return Decision::Reject(format!(
                 "cannot be shipped, and the service now has {source} of its node there; to keep those files, mount that absolute path"
-            )),
-            None => self.reject(obstacle),
+            ));
         }
-    }
-
-    fn reject(&self, reason: &str) -> Decision {
-        Decision::Reject(format!(
-            "the bind mount {} of service \"{}\" {reason}",
-            self.path.name, self.service.key
-        ))
-    }
-
-    /// Why the path cannot be shipped, and what to do about it.
-    fn obstacle(&self, on_client: OnClient) -> Option<&'static str> {
-        match on_client {
-            _ if self.path.anchor == Anchor::Home => Some(
+        if self.path.anchor == Anchor::Home {
+            return Decision::Reject(
                 "is outside the project, and was not found on the nodes; remove the mount, move the files into the project, or use a \
-                 named volume",
-            ),
-            OnClient::Missing if self.is_read_only => {
-                Some("does not exist in the project; create it, correct the path, or remove the mount")
-            }
-            OnClient::Missing => Some(
-                "was not found in the project or on the nodes; use a named volume for data, create the file, or remove the mount",
-            ),
-            OnClient::Directory if !self.is_read_only => Some(
-                "is a writable directory, which cannot be shipped to the nodes; remove the mount if the image has the files, add \
-                 `:ro` to ship them, or use a named volume for data",
-            ),
-            OnClient::Directory | OnClient::File => None,
+                 named volume"
+                    .into(),
+            );
+        }
+        if is_missing && (self.is_read_only || has_vanished || self.path.if_missing == IfMissing::Mistake) {
+            return Decision::Reject(
+                "does not exist in the project; create it, correct the path, or remove the mount".into(),
+            );
+        }
+        self.decide_writable_directory(circumstances)
+    }
+
+    fn decide_writable_directory(&self, circumstances: &Circumstances<'_>) -> Decision {
+        let deployed = circumstances.deployed.map(|spec| spec.task.data(&[])).unwrap_or_default();
+        let earlier = deployed.into_iter().find(|data| data.target == self.path.target);
+        match earlier.filter(|data| data.kind != DataKind::AnonymousVolume) {
+            Some(data) => Decision::Displace(data),
+            None if circumstances.on_client == OnClient::Directory => Decision::Import,
+            None => Decision::Volume,
         }
     }
 }

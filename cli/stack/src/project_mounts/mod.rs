@@ -1,9 +1,14 @@
-//! Finds the bind mounts that name a path of the client, and decides which of them travel with the release.
+//! Finds the bind mounts that name a path of the client, and decides which of them travel with the release or become volumes.
 
 mod decide;
+mod plan;
+mod volumes;
 
-pub use crate::client_path::{Anchor, ClientPath};
-pub use decide::{Circumstances, Decision, OnClient, OnNodes};
+pub use crate::client_path::{Anchor, ClientPath, IfMissing};
+pub use decide::{Circumstances, OnClient, OnNodes};
+pub use plan::{MountPlan, Outcome};
+pub use swarm_services::{InitialDirectory, Ownership};
+pub use volumes::{DeclaredVolume, ProjectVolumes, Subpaths};
 
 use crate::stack::{Stack, StackService};
 use swarm_spec::{MountType, ServiceSpec};
@@ -19,6 +24,18 @@ pub struct ProjectMount<'s> {
 }
 
 impl ProjectMount<'_> {
+    fn key(&self) -> plan::MountKey {
+        (self.service.name.clone(), self.path.target.clone())
+    }
+
+    fn has_volume_in(&self, spec: &ServiceSpec, volume: &str) -> bool {
+        spec.task
+            .container
+            .mounts
+            .iter()
+            .any(|mount| mount.target == self.path.target && mount.source == volume)
+    }
+
     fn is_bound_in(&self, spec: &ServiceSpec) -> bool {
         spec.task.container.mounts.iter().any(|mount| self.path.is_source_of(mount))
     }
@@ -65,5 +82,14 @@ impl Stack {
     }
 }
 
+/// The way from `directory` to `path`, which is empty if they are the same. Both are names of [`ClientPath`]s.
+fn path_below<'p>(directory: &str, path: &'p str) -> Option<&'p str> {
+    let rest = path.strip_prefix(directory)?;
+    let rest = if rest.is_empty() { rest } else { rest.strip_prefix('/')? };
+    (rest.split('/').next() != Some("..")).then_some(rest)
+}
+
+#[cfg(test)]
+mod plan_tests;
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,7 @@
 //! The project is in `/srv`.
 
 use super::OnClient::{Directory, File, Missing};
+use super::decide::Decision;
 use super::*;
 use crate::tests::one;
 use swarm_model::{Digest, ImageRef};
@@ -18,8 +19,12 @@ fn stack(mount: &str) -> Stack {
 /// The decisions for a remote client and for one on a manager.
 fn decide(mount: &str, on_client: OnClient, on_nodes: OnNodes, deployed: Option<&ServiceSpec>) -> String {
     let stack = stack(mount);
-    let circumstances =
-        [true, false].map(|is_remote| Circumstances { on_client, on_nodes, deployed, is_remote });
+    let circumstances = [true, false].map(|is_remote| Circumstances {
+        on_client: on_client.clone(),
+        on_nodes,
+        deployed,
+        is_remote,
+    });
     circumstances.map(|circumstances| word(&stack.project_mounts()[0].decide(&circumstances))).join(" ")
 }
 
@@ -27,7 +32,9 @@ fn word(decision: &Decision) -> &'static str {
     match decision {
         Decision::Ship => "ship",
         Decision::Bind => "bind",
-        Decision::Reject(_) => "reject",
+        Decision::Volume => "volume",
+        Decision::Import => "import",
+        Decision::Displace(_) | Decision::Reject(_) => "reject",
     }
 }
 
@@ -38,15 +45,25 @@ fn new_mount_is_shipped_unless_the_nodes_have_it_or_it_is_writable() {
         ("./a:/a:ro", Directory, ON_SOME, "ship ship"),
         ("./a:/a:ro", Directory, OnNodes::default(), "ship ship"),
         ("./a:/a:ro", Directory, ON_ALL, "bind bind"),
-        ("./a:/a", Directory, NOWHERE, "reject reject"),
+        ("./a:/a", Directory, NOWHERE, "import import"),
         ("./a:/a", Directory, ON_SOME, "bind bind"),
-        ("./a:/a", Missing, NOWHERE, "reject bind"),
+        ("./a:/a", Missing, NOWHERE, "volume bind"),
+        ("./a:/a", Missing, ON_SOME, "bind bind"),
+        ("./a:/a", OnClient::Empty(Vec::new()), NOWHERE, "volume volume"),
+        ("./a:/a:ro", OnClient::Empty(Vec::new()), NOWHERE, "ship ship"),
+        ("./a:/a:ro", Missing, NOWHERE, "reject bind"),
+        ("./a.yml:/a", Missing, NOWHERE, "reject bind"),
+        ("./conf.d:/a", Missing, NOWHERE, "volume bind"),
         ("/srv/a:/a", File, NOWHERE, "ship ship"),
-        ("/srv/a:/a", Directory, NOWHERE, "reject bind"),
+        ("/srv/a:/a", Directory, NOWHERE, "import bind"),
         ("/srv/a:/a", Missing, NOWHERE, "bind bind"),
         ("~/.ssh:/a:ro", Directory, NOWHERE, "reject bind"),
     ] {
-        assert_eq!(decide(mount, on_client, on_nodes, None), expected, "{mount} {on_client:?} {on_nodes:?}");
+        assert_eq!(
+            decide(mount, on_client.clone(), on_nodes, None),
+            expected,
+            "{mount} {on_client:?} {on_nodes:?}"
+        );
     }
 }
 
@@ -91,6 +108,15 @@ fn writable_file_of_a_node_is_replaced_only_by_a_read_only_mount() {
     let deployed = stack("/opt/shop/db:/db").services.remove(0).spec;
     assert_eq!(decide("./db:/db", File, NOWHERE, Some(&deployed)), "reject reject");
     assert_eq!(decide("./db:/db:ro", File, NOWHERE, Some(&deployed)), "ship ship");
+}
+
+#[test]
+fn deployed_data_is_not_replaced_by_a_new_volume() {
+    let named = one("services: {web: {image: a, volumes: ['db:/a']}}\nvolumes: {db: }");
+    for mut deployed in [named, stack("./a:/a"), stack("/opt/a:/a")] {
+        let decisions = decide("./a:/a", Missing, NOWHERE, Some(&deployed.services.remove(0).spec));
+        assert_eq!(decisions, "reject bind");
+    }
 }
 
 #[test]

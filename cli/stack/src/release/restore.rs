@@ -85,6 +85,7 @@ pub fn recorded_stack(release: &RecordedRelease) -> Stack {
         build_names: BTreeMap::new(),
         builds: BTreeMap::new(),
         inactive_services: jobs.into_iter().map(|(name, _)| name.clone()).collect(),
+        project_volumes: Vec::new(),
         notes: Vec::new(),
         sources: Vec::new(),
         restores: Some(release.number),

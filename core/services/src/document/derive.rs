@@ -2,6 +2,7 @@
 
 use super::error::DocumentError;
 use crate::data_guard::LEAVES_VOLUMES;
+use crate::project_volume::ProjectVolumeMount;
 use crate::secrets_and_configs::read_uses;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -52,6 +53,7 @@ pub fn stored_spec(
         routes: Vec::new(),
         images: cluster_images(&task, steps)?,
         has_project_files: task.project_files().next().is_some(),
+        has_project_volumes: !ProjectVolumeMount::of_task(&task).is_empty(),
         checked_volumes: Vec::new(),
         hook_steps: steps.len().try_into().unwrap_or(u32::MAX),
         canaries,

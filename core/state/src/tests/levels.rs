@@ -19,6 +19,7 @@ fn service_needs_the_level_of_its_newest_field() {
         (StoredSpec { images: vec![image], ..bound.clone() }, 11),
         (StoredSpec { hook_steps: 1, ..bound.clone() }, 11),
         (StoredSpec { has_project_files: true, ..bound.clone() }, 12),
+        (StoredSpec { has_project_volumes: true, ..bound.clone() }, 13),
         (StoredSpec { canaries: 1, ..bound }, 11),
     ] {
         assert_eq!(service(1, spec.clone()).level(), level, "{spec:?}");

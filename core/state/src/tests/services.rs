@@ -35,6 +35,7 @@ pub fn service_spec(text: &str, networks: &[u64]) -> StoredSpec {
         routes: Vec::new(),
         images: Vec::new(),
         has_project_files: false,
+        has_project_volumes: false,
         backups: Default::default(),
         hook_steps: 0,
         canaries: 0,

@@ -47,7 +47,7 @@ pub async fn list_records(ctx: &ManagerContext, id: Option<NodeId>) -> Vec<v1::N
     })
 }
 
-/// Only what a client needs to build images for the nodes, to show where tasks run, and to wait for them.
+/// Only what a client needs to build images and choose mounts for the nodes, to show where tasks run, and to wait for them.
 fn list_for_deployer(state: &State) -> v1::ListNodesResponse {
     let outline = |node: v1::Node| v1::Node {
         id: node.id,
@@ -57,6 +57,7 @@ fn list_for_deployer(state: &State) -> v1::ListNodesResponse {
         features: node.features,
         status: node.status.map(|status| v1::NodeStatus { state: status.state, ..Default::default() }),
         engine: node.engine.map(|engine| v1::Engine {
+            version: engine.version,
             os: engine.os,
             architecture: engine.architecture,
             is_away: engine.is_away,

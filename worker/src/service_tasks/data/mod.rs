@@ -5,11 +5,13 @@ mod anonymous;
 mod binds;
 mod poller;
 pub(super) mod probe;
+mod project_volumes;
 mod removal;
 mod watch;
 
 pub(crate) use anonymous::kept_volumes;
 pub(super) use anonymous::{adopt_volumes, keep_tidying_volumes, provide_volumes};
+pub(super) use project_volumes::prepare_project_volumes;
 pub(super) use removal::Removal;
 pub(super) use watch::DataWatch;
 

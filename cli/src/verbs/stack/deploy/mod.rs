@@ -93,8 +93,7 @@ impl<'d> Deploy<'d> {
         print_notes(&stack);
         build_choice::warn_about_unused_flags(&stack, args);
         check_scope(client, &args.stack, &stack, &cluster).await?;
-        let files =
-            project_files::pack(client, &cluster, &args.stack, &mut stack, target.is_remote()).await?;
+        let files = project_files::pack(client, &cluster, &args.stack, &mut stack, target).await?;
         // An older manager would store the labels, and update all tasks without running a step.
         if stack.has_gates() {
             level::require(client, RELEASES_LEVEL, "deploying with `pre_start` or `x-canary`").await?;

@@ -1,107 +1,156 @@
-//! Ships the files and directories of the project that services mount. `swarm_stack::project_mounts` decides which.
+//! Ships the files and directories of the project that services mount, or gives them volumes. `swarm_stack::project_mounts` decides.
 
 mod node_paths;
+mod on_client;
 mod shipment;
+mod volumes;
 
 pub use shipment::Shipment;
 
-use crate::client::{Client, call};
+use crate::client::{Client, Target, call};
 use crate::error::CliError;
 use crate::stdio::say;
 use crate::verbs::service::spec_of;
 use crate::verbs::stack::cluster::Cluster;
 use crate::verbs::stack::read::report;
 use node_paths::NodePaths;
-use std::io::ErrorKind;
-use swarm_model::PROJECT_FILES_LEVEL;
+use on_client::look_at;
+use std::collections::BTreeMap;
+use swarm_model::{Node, PROJECT_FILES_LEVEL, PROJECT_VOLUMES_LEVEL};
 use swarm_proto::v1;
-use swarm_stack::project_mounts::{Anchor, Circumstances, Decision, OnClient, ProjectMount};
+use swarm_spec::ServiceSpec;
+use swarm_stack::project_mounts::{Anchor, Circumstances, MountPlan, Outcome, ProjectMount, ProjectVolumes};
 use swarm_stack::{Problem, Stack};
+use volumes::StackVolumes;
 
-/// Packs the files, and puts their mounts into the specs. Reports all mounts that cannot work. Changes nothing in the cluster.
+/// What the decisions about the mounts of a stack depend on.
+struct Surroundings<'s> {
+    client: &'s Client,
+    target: &'s Target,
+    name: &'s str,
+    level: u32,
+    is_deployer: bool,
+    /// The stack's services as they run now, by name.
+    deployed: BTreeMap<String, ServiceSpec>,
+}
+
+/// Packs the files, and puts their mounts and the volumes into the specs. Reports all mounts that cannot work. Changes nothing in
+/// the cluster.
 pub async fn pack(
     client: &Client,
     cluster: &Cluster,
     name: &str,
     stack: &mut Stack,
-    is_remote: bool,
+    target: &Target,
 ) -> Result<Shipment, CliError> {
-    let mut shipment = Shipment::default();
-    let mounts = stack.project_mounts();
-    if mounts.is_empty() {
-        return Ok(shipment);
+    if stack.project_mounts().is_empty() && stack.project_volumes.is_empty() {
+        return Ok(Shipment::default());
     }
     let overview = call(client.control().get_cluster(v1::GetClusterRequest {})).await?;
-    let is_deployer = !overview.deployer_stack.is_empty();
-    let has_level = overview.cluster.unwrap_or_default().feature_level >= PROJECT_FILES_LEVEL;
-    // A deployer may not mount the paths of nodes.
-    let nodes = if is_deployer { NodePaths::default() } else { NodePaths::ask(client, &mounts).await? };
-    let mut problems = Vec::new();
-    for mount in &mounts {
-        if is_deployer && !has_level {
-            let text = format!(
-                "shipping {} requires a newer swarmd on the managers; ask an admin to upgrade them, or use a config or a named volume",
-                mount.path.name
-            );
-            problems.push(Problem::new(mount.path.at, text));
-            continue;
-        }
-        let deployed = cluster.services.get(&mount.service.name).map(spec_of).transpose()?;
-        let deployed = deployed.as_ref();
-        let was_shipped = deployed.is_some_and(|spec| mount.is_shipped_in(spec));
-        if !has_level || (nodes.are_too_old(mount) && !was_shipped) {
-            note_bind(
-                stack,
-                mount,
-                is_remote,
-                "shipping it requires a newer swarmd on the managers and those nodes",
-            );
-            continue;
-        }
-        let on_client = look_at(&mount.path.absolute);
-        let problem = match mount.decide(&Circumstances {
-            on_client,
-            on_nodes: nodes.count(mount),
-            deployed,
-            is_remote,
-        }) {
-            Decision::Ship => shipment.add(name, mount, deployed).err(),
-            Decision::Reject(reason) => Some(reason),
-            Decision::Bind => {
-                note_bind(stack, mount, is_remote, "changes on this machine do not reach it");
-                None
-            }
-        };
-        problems.extend(problem.map(|text| Problem::new(mount.path.at, text)));
+    let deployed = cluster.services_of(name).map(|service| Ok((service.name.clone(), spec_of(service)?)));
+    let surroundings = Surroundings {
+        client,
+        target,
+        name,
+        level: overview.cluster.unwrap_or_default().feature_level,
+        is_deployer: !overview.deployer_stack.is_empty(),
+        deployed: deployed.collect::<Result<_, CliError>>()?,
+    };
+    let mut plan = surroundings.plan(stack).await?;
+    plan.mount_volumes(stack);
+    let shipment = surroundings.ship(stack, &mut plan);
+    if !plan.problems.is_empty() {
+        plan.problems.sort();
+        plan.problems.dedup();
+        let kind = if surroundings.is_deployer { CliError::NotPermitted } else { CliError::Failed };
+        return Err(report(kind, &stack.sources, &plan.problems));
     }
-    if !problems.is_empty() {
-        let kind = if is_deployer { CliError::NotPermitted } else { CliError::Failed };
-        return Err(report(kind, &stack.sources, &problems));
-    }
+    plan.notes.sort();
+    plan.notes.dedup();
+    plan.notes.iter().for_each(|note| say(&format!("note: {}", Stack::show(&stack.sources, note))));
     shipment.replace_mounts(stack);
     Ok(shipment)
 }
 
-/// Whatever cannot be read counts as a file, so that packing it reports the real cause.
-fn look_at(path: &str) -> OnClient {
-    match std::fs::metadata(path) {
-        Ok(found) if found.is_dir() => OnClient::Directory,
-        Err(e) if e.kind() == ErrorKind::NotFound => OnClient::Missing,
-        Ok(_) | Err(_) => OnClient::File,
+impl Surroundings<'_> {
+    async fn plan(&self, stack: &Stack) -> Result<MountPlan, CliError> {
+        let mounts = stack.project_mounts();
+        let listed = self.client.nodes().await?;
+        let nodes: Vec<Node> = listed.into_iter().filter_map(|node| node.try_into().ok()).collect();
+        // A deployer may not mount the paths of nodes.
+        let paths = NodePaths::ask(self.client, if self.is_deployer { &[] } else { &nodes }, &mounts).await;
+        let (possible, too_new): (Vec<&ProjectMount<'_>>, Vec<_>) =
+            mounts.iter().partition(|mount| self.can_ship(mount, &paths));
+        let judged = possible.into_iter().map(|mount| (*mount, self.circumstances(mount, &paths))).collect();
+        let mut plan = if self.level >= PROJECT_VOLUMES_LEVEL {
+            let volumes = StackVolumes::read(self.client, self.name, &nodes).await?;
+            let import =
+                |mount: &ProjectMount<'_>, volume: &str| self.advise(&volumes.import(mount, volume, &mounts));
+            MountPlan::new(judged, volumes.of_project(self.deployed.values()), &import)
+        } else {
+            MountPlan::new(judged, ProjectVolumes::unsupported(self.name), &|_, _| String::new())
+        };
+        too_new.into_iter().for_each(|mount| self.leave_bound(mount, &mut plan));
+        Ok(plan)
     }
-}
 
-fn note_bind(
-    stack: &Stack,
-    ProjectMount { path, .. }: &ProjectMount<'_>,
-    is_remote: bool,
-    consequence: &str,
-) {
-    if is_remote && path.anchor != Anchor::Absolute {
+    /// For a command that only admins may run.
+    fn advise(&self, arguments: &str) -> String {
+        match self.is_deployer {
+            true => format!("ask an admin to run `swarmctl {arguments}`"),
+            false => format!("run `{} {arguments}`", self.target.command),
+        }
+    }
+
+    fn can_ship(&self, mount: &ProjectMount<'_>, paths: &NodePaths<'_>) -> bool {
+        let was_shipped =
+            self.deployed.get(&mount.service.name).is_some_and(|spec| mount.is_shipped_in(spec));
+        self.level >= PROJECT_FILES_LEVEL && (was_shipped || !paths.are_too_old(mount))
+    }
+
+    fn circumstances(&self, mount: &ProjectMount<'_>, paths: &NodePaths<'_>) -> Circumstances<'_> {
+        Circumstances {
+            on_client: look_at(&mount.path.absolute),
+            on_nodes: paths.count(mount),
+            deployed: self.deployed.get(&mount.service.name),
+            is_remote: self.target.is_remote(),
+        }
+    }
+
+    fn leave_bound(&self, mount: &ProjectMount<'_>, plan: &mut MountPlan) {
+        if !self.is_deployer {
+            let consequence = "shipping it requires a newer swarmd on the managers and those nodes";
+            return plan.notes.extend(self.bind_note(mount, consequence));
+        }
+        let text = format!(
+            "shipping {} requires a newer swarmd on the managers; ask an admin to upgrade them, or use a config or a named volume",
+            mount.path.name
+        );
+        plan.problems.push(Problem::new(mount.path.at, text));
+    }
+
+    fn ship(&self, stack: &Stack, plan: &mut MountPlan) -> Shipment {
+        let mut shipment = Shipment::default();
+        for mount in stack.project_mounts() {
+            match plan.outcome(&mount) {
+                Some(Outcome::Ship) => {
+                    let added = shipment.add(self.name, &mount, self.deployed.get(&mount.service.name));
+                    plan.problems.extend(added.err().map(|text| Problem::new(mount.path.at, text)));
+                }
+                Some(Outcome::Bind) => {
+                    plan.notes.extend(self.bind_note(&mount, "changes on this machine do not reach it"));
+                }
+                Some(Outcome::Volume) | None => {}
+            }
+        }
+        shipment
+    }
+
+    fn bind_note(&self, ProjectMount { path, .. }: &ProjectMount<'_>, consequence: &str) -> Option<Problem> {
         let text = format!(
             "{} is not shipped, so {} must exist on the node; {consequence}",
             path.name, path.absolute
         );
-        say(&format!("note: {}", Stack::show(&stack.sources, &Problem::new(path.at, text))));
+        (self.target.is_remote() && path.anchor != Anchor::Absolute).then(|| Problem::new(path.at, text))
     }
 }

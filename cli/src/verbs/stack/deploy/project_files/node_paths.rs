@@ -1,7 +1,6 @@
 //! Asks the nodes which of the client's paths they have too.
 
 use crate::client::{Client, call};
-use crate::error::CliError;
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{Constraint, Node, NodeId, NodeState, PROJECT_FILES_LEVEL};
 use swarm_proto::v1::control_client::ControlClient;
@@ -12,16 +11,13 @@ use tonic::transport::Channel;
 
 const NODES_AT_ONCE: usize = 32;
 
-#[derive(Default)]
-pub struct NodePaths {
-    nodes: Vec<Node>,
+pub struct NodePaths<'n> {
+    nodes: &'n [Node],
     found: BTreeMap<NodeId, v1::FoundPaths>,
 }
 
-impl NodePaths {
-    pub async fn ask(client: &Client, mounts: &[ProjectMount<'_>]) -> Result<Self, CliError> {
-        let nodes: Vec<Node> =
-            client.nodes().await?.into_iter().filter_map(|node| node.try_into().ok()).collect();
+impl<'n> NodePaths<'n> {
+    pub async fn ask(client: &Client, nodes: &'n [Node], mounts: &[ProjectMount<'_>]) -> Self {
         let paths: BTreeSet<String> = mounts.iter().map(|mount| mount.path.absolute.clone()).collect();
         let request = v1::FindPaths { paths: paths.into_iter().collect() };
         let asked: Vec<&Node> = nodes.iter().filter(|node| can_respond(node)).collect();
@@ -31,7 +27,7 @@ impl NodePaths {
                 batch.iter().map(|node| ask_node(client.control(), node.id, request.clone())).collect();
             found.extend(responses.join_all().await.into_iter().flatten());
         }
-        Ok(Self { nodes, found })
+        Self { nodes, found }
     }
 
     /// True if none of the service's nodes could mount shipped files.
@@ -55,13 +51,17 @@ impl NodePaths {
     }
 
     fn allowed(&self, mount: &ProjectMount<'_>) -> impl Iterator<Item = &Node> {
-        let texts = &mount.service.spec.task.placement.constraints;
-        let constraints: Vec<Constraint> = texts.iter().filter_map(|text| text.parse().ok()).collect();
-        self.nodes.iter().filter(move |node| constraints.iter().all(|constraint| constraint.allows(node)))
+        self.nodes.iter().filter(|node| allows(mount, node))
     }
 }
 
-fn takes_tasks(node: &Node) -> bool {
+/// True if the constraints of the mount's service allow the node.
+pub fn allows(mount: &ProjectMount<'_>, node: &Node) -> bool {
+    let texts = &mount.service.spec.task.placement.constraints;
+    texts.iter().filter_map(|text| text.parse::<Constraint>().ok()).all(|constraint| constraint.allows(node))
+}
+
+pub fn takes_tasks(node: &Node) -> bool {
     node.engine.is_some() && !node.is_drained()
 }
 
