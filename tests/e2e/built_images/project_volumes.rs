@@ -21,6 +21,10 @@ mod slow {
         service(name, &format!("image: {IMAGE}, command: 'sleep 1000', {keys}"))
     }
 
+    fn has_subpaths(node: &Host) -> Result<bool> {
+        Ok(docker(node, &["version", "-f", "{{.Server.APIVersion}}"])?.ok()?.as_str() >= "1.45")
+    }
+
     fn run(node: &Host, service: &str, script: &str) -> Result<String> {
         let id = docker(node, &["ps", "-q", "-f", &format!("name=shop_{service}")])?.ok()?;
         docker(node, &["exec", &id, "/bin/busybox", "sh", "-c", script])?.ok()
@@ -33,16 +37,21 @@ mod slow {
             let (_engine, project) = form(w, node, "ci --role deployer --stack shop")?;
             fs::create_dir_all(project.path("store/cache"))?;
             project.write("store/cache/.gitkeep", "")?;
-            project.write("passwd", "app:x:70:70::/:/bin/sh\n")?;
+            let add_user = "echo app:x:70:70::/:/bin/sh >/etc/passwd";
+            docker(node, &["run", "--name", "base", "--network", "none", IMAGE, "sh", "-c", add_user])?
+                .ok()?;
+            docker(node, &["commit", "--change", "USER app", "base", "app:test"])?.ok()?;
             let services = [
                 sleeper("web", "user: '33:33', volumes: ['./store/www:/www']"),
-                sleeper("worker", "user: app, volumes: ['./store:/data', './passwd:/etc/passwd']"),
+                service("worker", "image: 'app:test', command: 'sleep 1000', volumes: ['./store:/data']"),
                 sleeper("backup", "volumes: ['./store:/data:ro']"),
             ];
             write_services(&project, &services)?;
             project.ctl(DEPLOY)?.ok()?;
             run(node, "web", "echo one >/www/index.html")?;
             run(node, "worker", "busybox cp /data/www/index.html /data/cache/a && echo >/data/b")?;
+            let volumes = node.ctl("volume ls -q")?.ok()?;
+            ensure!(volumes.contains("shop_dir.store.www") != has_subpaths(node)?, "{volumes}");
             ensure!(run(node, "backup", "busybox cat /data/cache/a")? == "one");
             let first = wait_for_page(node, "shop_web", "one")?;
 

@@ -76,7 +76,7 @@ impl Surroundings<'_> {
     async fn plan(&self, stack: &Stack) -> Result<MountPlan, CliError> {
         let mounts = stack.project_mounts();
         let listed = self.client.nodes().await?;
-        let nodes: Vec<Node> = listed.into_iter().filter_map(|node| node.try_into().ok()).collect();
+        let nodes: Vec<Node> = listed.iter().filter_map(|node| node.clone().try_into().ok()).collect();
         // A deployer may not mount the paths of nodes.
         let paths = NodePaths::ask(self.client, if self.is_deployer { &[] } else { &nodes }, &mounts).await;
         let (possible, too_new): (Vec<&ProjectMount<'_>>, Vec<_>) =
@@ -86,7 +86,7 @@ impl Surroundings<'_> {
             let volumes = StackVolumes::read(self.client, self.name, &nodes).await?;
             let import =
                 |mount: &ProjectMount<'_>, volume: &str| self.advise(&volumes.import(mount, volume, &mounts));
-            MountPlan::new(judged, volumes.of_project(self.deployed.values()), &import)
+            MountPlan::new(judged, volumes.of_project(self.deployed.values(), &listed), &import)
         } else {
             MountPlan::new(judged, ProjectVolumes::unsupported(self.name), &|_, _| String::new())
         };

@@ -25,8 +25,13 @@ impl<'s> StackVolumes<'s> {
         Ok(Self { stack, nodes: nodes.iter().filter(|node| takes_tasks(node)).collect(), recorded })
     }
 
-    pub fn of_project<'d>(&'d self, deployed: impl Iterator<Item = &'d ServiceSpec>) -> ProjectVolumes {
-        let engines = self.nodes.iter().flat_map(|node| &node.engine);
+    /// `listed`: the nodes as the managers list them. Those of a deployer have too few fields to be a [`Node`].
+    pub fn of_project<'d>(
+        &'d self,
+        deployed: impl Iterator<Item = &'d ServiceSpec>,
+        listed: &[v1::Node],
+    ) -> ProjectVolumes {
+        let engines = listed.iter().flat_map(|node| &node.engine);
         let subpaths = Subpaths::of_engines(engines.map(|engine| engine.version.as_str()));
         let names = self.recorded.iter().map(|volume| volume.name.as_str());
         ProjectVolumes::existing(self.stack, names, deployed, subpaths)
