@@ -21,6 +21,7 @@ impl From<&model::Engine> for v1::Engine {
             is_away: engine.is_away,
             is_disk_full: engine.is_disk_full,
             config_networks: engine.config_networks.iter().cloned().collect(),
+            shares: engine.shares.iter().cloned().collect(),
         }
     }
 }
@@ -36,6 +37,7 @@ impl From<v1::Engine> for model::Engine {
             is_away: engine.is_away,
             is_disk_full: engine.is_disk_full,
             config_networks: engine.config_networks.into_iter().collect(),
+            shares: engine.shares.into_iter().collect(),
         }
     }
 }

@@ -64,7 +64,8 @@ prop_compose! {
         let (platform, resources) = (Platform { os, architecture }, Resources { nano_cpus, memory_bytes });
         let (refuses_host_rights, is_away) = flags;
         let config_networks = labels.keys().cloned().collect();
-        Engine { version, platform, resources, labels, refuses_host_rights, is_away, config_networks, is_disk_full }
+        let shares = labels.values().cloned().collect();
+        Engine { version, platform, resources, labels, refuses_host_rights, is_away, config_networks, is_disk_full, shares }
     }
 }
 prop_compose! {

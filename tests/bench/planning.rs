@@ -123,6 +123,7 @@ impl Cluster {
                 labels: Labels::new(),
                 refuses_host_rights: false,
                 config_networks: Default::default(),
+                shares: Default::default(),
                 is_disk_full: false,
                 is_away: false,
             };

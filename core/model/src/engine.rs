@@ -26,6 +26,9 @@ pub struct Engine {
     /// True if it has no room for another image or container. Since `FULL_DISK_LEVEL`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_disk_full: bool,
+    /// The mount points of file systems that other hosts can mount too. Since `SHARES_LEVEL`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub shares: BTreeSet<String>,
 }
 
 /// CPU and memory.

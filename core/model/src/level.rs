@@ -8,6 +8,8 @@ pub const FEATURE_LEVEL: u32 = 13;
 pub const SAFE_DEFAULTS_LEVEL: u32 = 13;
 /// The first level at which the tasks of a Down node can wait for its return.
 pub const RESCHEDULE_LEVEL: u32 = 13;
+/// The first level at which nodes report where they have mounted shared file systems.
+pub const SHARES_LEVEL: u32 = 13;
 
 /// The first level at which the leader carries out releases.
 pub const RELEASE_RUNS_LEVEL: u32 = 12;

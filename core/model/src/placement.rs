@@ -222,6 +222,7 @@ mod tests {
                 labels: Labels::from([("rack".into(), "7".into())]),
                 refuses_host_rights: false,
                 config_networks: Default::default(),
+                shares: Default::default(),
                 is_disk_full: false,
                 is_away: false,
             }),

@@ -5,6 +5,7 @@
 
 use crate::classify::MANY_FAILURES;
 use crate::copies::Copies;
+use crate::linked::Affinity;
 use crate::load::Loads;
 use crate::local_data::{Tie, preferred_node};
 use crate::obstacle::{Blocked, Obstacle, Prospect, mismatch, unavailability};
@@ -81,6 +82,8 @@ pub struct Candidates<'v, 'a> {
     copies: Option<&'v Copies>,
     /// Made when a version first needs a node. From then on, only the nodes that this plan changes are examined again.
     rankings: BTreeMap<Revision, Ranking>,
+    /// Found when a version first needs a node. `None` if it is linked to no other service.
+    affinities: BTreeMap<Revision, Option<Affinity<'a>>>,
     /// By task template, so that each is parsed once.
     host_access: BTreeMap<Arc<str>, Option<String>>,
 }
@@ -100,6 +103,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
             needs_data_path: view.state.uses_plain_overlay(&view.service.spec),
             copies: None,
             rankings: BTreeMap::new(),
+            affinities: BTreeMap::new(),
             host_access: BTreeMap::new(),
         }
     }
@@ -142,6 +146,9 @@ impl<'v, 'a> Candidates<'v, 'a> {
         if let Some(node) = self.best_with_copies(request) {
             return Ok(Choice { node, needs_their_room: false });
         }
+        if let Some(choice) = self.with_linked_services(request)? {
+            return Ok(choice);
+        }
         let best = self.best(request.version, request.spec);
         let mut old_nodes = request.replaces.iter().filter_map(|task| view.state.node(&task.node));
         let on_old_node = old_nodes.find_map(|node| self.try_node(request, node).ok());
@@ -183,6 +190,47 @@ impl<'v, 'a> Candidates<'v, 'a> {
         nodes.into_iter().map(|(node, _)| node).find(|node| self.obstacle(request.spec, node, &[]).is_none())
     }
 
+    fn affinity(&mut self, version: Revision, spec: &'a StoredSpec) -> Option<&Affinity<'a>> {
+        let state = self.view.state;
+        self.affinities.entry(version).or_insert_with(|| Affinity::of(state, spec)).as_ref()
+    }
+
+    pub fn is_linked(&mut self, version: Revision, spec: &'a StoredSpec) -> bool {
+        self.affinity(version, spec).is_some()
+    }
+
+    /// `None` if any node will do. A task waits for the node of its group only while that is expected back soon.
+    fn with_linked_services(&mut self, request: &Request<'_, 'a>) -> Result<Option<Choice<'a>>, Blocked> {
+        let last = self.view.last_started(request.slot);
+        let Some(affinity) = self.affinity(request.version, request.spec) else { return Ok(None) };
+        for node in affinity.preferred_nodes(last) {
+            match self.try_node(request, node) {
+                Ok(choice) => return Ok(Some(choice)),
+                Err(obstacle) if obstacle.prospect() == Prospect::Soon => {
+                    return Err(Blocked::by_nodes(&[(&node.hostname, obstacle)]));
+                }
+                Err(_) => {}
+            }
+        }
+        Ok(self.first_of_group(request))
+    }
+
+    /// The others will follow the first task, so it takes a node that suits them too, as far as there is one.
+    fn first_of_group(&mut self, request: &Request<'_, 'a>) -> Option<Choice<'a>> {
+        let state = self.view.state;
+        let group = &self.affinity(request.version, request.spec)?.group;
+        let demand = group.demand()?;
+        let specs = Vec::from_iter(group.specs());
+        let mut choices = Vec::from_iter(state.nodes().filter_map(|node| self.try_node(request, node).ok()));
+        choices.sort_by_cached_key(|Choice { node, needs_their_room }| {
+            let excluded = specs.iter().filter(|spec| mismatch(state, spec, node).is_some()).count();
+            let lacks_room = self.loads.shortage(&demand, node, request.replaces).is_some();
+            let is_new = request.replaces.iter().all(|task| task.node != node.id);
+            (excluded, lacks_room, self.is_avoided(node.id), *needs_their_room, is_new, self.rank(node.id))
+        });
+        choices.into_iter().next()
+    }
+
     /// The best node that is not impaired, and on which no task of the service has kept failing.
     pub fn choose_without_failures(&mut self, version: Revision, spec: &StoredSpec) -> Option<&'a Node> {
         self.best(version, spec).filter(|node| !self.is_avoided(node.id))
@@ -205,6 +253,7 @@ impl<'v, 'a> Candidates<'v, 'a> {
             let Some(old_node) = self.view.state.node(&old.node) else { continue };
             self.recount(old_node, |candidates| *candidates.leaving.entry(old_node.id).or_default() += 1);
         }
+        self.affinities.values_mut().flatten().for_each(|affinity| affinity.note_placed(node.id));
         self.recount(node, |candidates| candidates.loads.place(spec, node.id));
     }
 

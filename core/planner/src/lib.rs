@@ -20,6 +20,7 @@
 //! `presence` says whether a node is there, and `grace` probes its host. `absent` decides whether a task may start or stop while a node
 //! is away, with the help of `callers` and `admission`. `patience` decides when the tasks of a lost node are replaced, `lost` when they
 //! stop, and `outage` whether the leader may be the one that was cut off. `copies` finds other nodes with their files.
+//! `linked` keeps services that share files on one node, and `writers` finds the stacks that must not share any.
 //! `open_requests` decides when a stopping task has finished its requests. `backups` schedules backups, and plans restores.
 //!
 //! The crate is `no_std`, so it has no I/O, clocks or randomness.
@@ -47,6 +48,7 @@ mod grace;
 mod hook;
 mod image_cleanup;
 mod joint_update;
+mod linked;
 mod load;
 mod local_data;
 mod lost;
@@ -89,6 +91,7 @@ mod unstable;
 mod volume_move;
 mod volumes;
 mod waiting;
+mod writers;
 
 pub use admission::{Dependency, awaited_dependencies};
 pub use callers::{has_absent_caller, paused_hand_overs};
@@ -103,6 +106,7 @@ pub use drain::{DrainPhase, DrainSlot, drain_status};
 use drain_order::DrainOrder;
 pub use grace::HostWatch;
 pub use image_cleanup::ImageCleanup;
+pub use linked::{link_warnings, split_groups};
 pub use move_result::{MoveResult, move_result};
 pub use node_removal::{must_stay_worker, removal_losses};
 pub use obstacle::{Prospect, UnsuitableNodes, WaitCause, Waiting, mismatch, unavailability};
@@ -123,6 +127,7 @@ use swarm_state::State;
 pub use timers::{Now, Timers};
 pub use volume_move::{MAX_COPY_ATTEMPTS, MoveAction, MoveHindrance, move_hindrance, next_move_action};
 pub use waiting::{next_run_obstacle, waiting};
+pub use writers::{new_clashes, twin_warning};
 
 /// No event tells a migration that another service has become stable.
 const PREREQUISITE_POLL_MS: u64 = 500;

@@ -180,6 +180,9 @@ impl<'v, 'a> Placer<'v, 'a> {
     }
 
     fn node_except(&mut self, target: &Target<'v, 'a>, nodes: Vec<NodeId>) -> Option<&'a Node> {
+        if self.candidates.is_linked(target.version, target.spec) {
+            return None;
+        }
         self.candidates.avoid(nodes.into_iter());
         self.candidates.choose_without_failures(target.version, target.spec)
     }
@@ -217,6 +220,9 @@ impl<'v, 'a> Placer<'v, 'a> {
         // A task that was placed with a copy would find no files on a third node.
         if let Some(last) = awaited_task(self.view, target.slot.id) {
             return self.node_of_old(target, last);
+        }
+        if self.candidates.is_linked(target.version, target.spec) {
+            return None;
         }
         self.candidates
             .choose_without_failures(target.version, target.spec)

@@ -4,6 +4,7 @@
 //! always ends.
 
 use crate::choose::{Candidates, Groups, groups};
+use crate::linked::Group;
 use crate::load::Loads;
 use crate::obstacle::unavailability;
 use crate::pace::has_been_tried;
@@ -25,6 +26,8 @@ pub struct TaskMove<'a> {
 pub enum Unmovable {
     NotReplicated,
     LocalVolume,
+    /// It has to run on the node of other services.
+    Linked,
     /// A rollout is open or paused, or tasks are being replaced.
     Unsettled,
 }
@@ -46,6 +49,9 @@ pub fn rebalance<'a>(
     let remaining: Vec<_> = live.filter_map(|task| Some(TaskMove { task, to: task.moves_to? })).collect();
     if !remaining.is_empty() {
         return Ok(remaining);
+    }
+    if Group::of(state, &service.spec).is_some() {
+        return Err(Unmovable::Linked);
     }
     let has_open_rollout = service.is_in_update() || (service.is_paused() && !service.is_good);
     if has_open_rollout || view.wanted.iter().any(|slot| slot.live().count() > 1) {

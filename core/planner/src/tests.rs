@@ -15,6 +15,7 @@ mod hiccups;
 mod hooks;
 mod image_cleanup;
 mod joint_updates;
+mod linked;
 mod local_data;
 mod lost;
 mod missing_data;
@@ -32,6 +33,7 @@ mod updates;
 mod upgrade;
 mod volume_moves;
 mod volumes;
+mod writers;
 
 use super::*;
 use alloc::boxed::Box;
@@ -161,6 +163,7 @@ impl Cluster {
             labels: Labels::new(),
             refuses_host_rights: false,
             config_networks: Default::default(),
+            shares: Default::default(),
             is_disk_full: false,
             is_away: false,
         };

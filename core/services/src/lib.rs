@@ -30,6 +30,7 @@ mod expand;
 mod file_access;
 mod first_check;
 mod health;
+mod links;
 mod local_data;
 mod local_image;
 mod login;
@@ -54,6 +55,7 @@ mod stored_data;
 mod testing;
 mod unprivileged;
 mod work;
+mod writers;
 
 pub use anonymous::{
     AnonymousMount, Baseline, Carry, Claimant, FileStamp, FileTree, Handover, SlotPath, SlotVolume,
@@ -82,6 +84,7 @@ pub use expand::{ExpandError, Position};
 pub use file_access::{FileAccess, FileOwnerError, IdMap};
 pub use first_check::{CheckCommand, FirstCheck};
 pub use health::{Health, HealthFacts};
+pub use links::{Link, Linkable};
 pub use local_data::{Fingerprints, LocalData, LocalFiles};
 pub use local_image::{
     CompletedPull, ForcedUpdate, ImageUse, LoadedImages, LocalImage, PulledImages, engine_image_name,
@@ -123,3 +126,4 @@ pub use unprivileged::describe_host_access;
 pub use work::{
     Action, Container, ContainerState, ExitCause, RESET_FAILURES_AFTER, StartRules, TaskHistory, refuse_task,
 };
+pub use writers::{Clash, Harm, Writer};

@@ -11,7 +11,7 @@ use swarm_model::typed::yes_or_no;
 use swarm_model::{Id, ServiceMode, StoredSpec, volume_name};
 
 /// The label of a service whose replicas are meant to write to the same volumes.
-const SHARES_VOLUMES: &str = "swarm.share-volumes";
+pub const SHARES_VOLUMES: &str = "swarm.share-volumes";
 const PER_REPLICA: &str = "for one volume per replica, put `{{.Task.Slot}}` in its name";
 
 #[derive(Debug, thiserror::Error)]
@@ -51,8 +51,11 @@ pub fn replica_volume_warning(spec: &StoredSpec) -> Option<String> {
 
 /// The volumes that all replicas write to, unless the service says that this is intended.
 pub fn unconfirmed_shared_writes(spec: &StoredSpec) -> Vec<&str> {
-    let is_intended = spec.labels.get(SHARES_VOLUMES).is_some_and(|value| yes_or_no(value) == Some(true));
-    if is_intended { Vec::new() } else { written_by_all(spec) }
+    if can_share_files(spec) { Vec::new() } else { written_by_all(spec) }
+}
+
+pub fn can_share_files(spec: &StoredSpec) -> bool {
+    spec.labels.get(SHARES_VOLUMES).is_some_and(|value| yes_or_no(value) == Some(true))
 }
 
 fn is_guarded(spec: &StoredSpec, volume: &str) -> bool {

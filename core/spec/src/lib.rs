@@ -30,6 +30,7 @@ mod registry;
 mod requirements;
 mod resources;
 mod service;
+mod shared_mounts;
 mod size;
 mod task;
 
@@ -57,6 +58,7 @@ pub use resources::{ALL_GPUS, Amounts, DiscreteResource, GenericResource, NamedR
 pub use service::{
     EndpointSpec, Mode, Port, PortProtocol, Replicated, ReplicatedJob, ServiceSpec, UpdateConfig,
 };
+pub use shared_mounts::{HostDirectory, SharedMounts};
 pub use size::{SpecTooLarge, TooManyValues, check_spec_size, check_value_count, name_in};
 pub use task::{
     INTERFACE_SYSCTLS, NetworkAttachment, Placement, Platform, Preference, RestartCondition, RestartPolicy,

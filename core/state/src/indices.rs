@@ -1,5 +1,6 @@
 //! Indices over the tables, for fast lookups. They are never stored: `state` updates them, and rebuilds them from a snapshot.
 
+use crate::mount_index::MountIndex;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -37,6 +38,7 @@ pub struct Indices {
     pub service_names: BTreeMap<DnsName, ServiceId>,
     /// The services that have HTTP routes.
     pub routed_services: BTreeSet<ServiceId>,
+    pub mounts: MountIndex,
     /// The size of all specs that services keep.
     pub spec_bytes: usize,
     /// The tasks of each service, also of a service that has been removed. No empty sets.

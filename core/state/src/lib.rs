@@ -24,6 +24,7 @@ mod invariants;
 mod legacy;
 mod limits;
 pub mod losses;
+mod mount_index;
 mod name_conflicts;
 mod network_labels;
 mod open_transfers;

@@ -72,8 +72,9 @@ pub fn of_names(name: &DnsName, aliases: &[DnsName]) -> usize {
 
 pub fn of_engine(engine: &Engine) -> usize {
     let platform = engine.platform.os.len() + engine.platform.architecture.len();
-    let networks: usize = engine.config_networks.iter().map(|name| name.len() + FRAME).sum();
-    FIXED + engine.version.len() + platform + networks + of_map(&engine.labels)
+    let names: usize =
+        engine.config_networks.iter().chain(&engine.shares).map(|name| name.len() + FRAME).sum();
+    FIXED + engine.version.len() + platform + names + of_map(&engine.labels)
 }
 
 pub fn of_service(spec: &StoredSpec) -> usize {

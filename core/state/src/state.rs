@@ -217,6 +217,7 @@ impl State {
         events.push(Event::ServiceChanged(service.id));
         events.extend(self.stack_events(self.service(&service.id), Some(&service)));
         self.indices.service_names.insert(service.spec.name.clone(), service.id);
+        self.indices.mounts.replace(self.tables.services.get(&service.id).map(|before| &**before), &service);
         self.indices.spec_bytes += size::of_versions(&service);
         if service.is_routed() {
             self.indices.routed_services.insert(service.id);
@@ -236,6 +237,7 @@ impl State {
         if let Some(service) = self.tables.services.remove(&id) {
             self.indices.service_names.remove(&service.spec.name);
             self.indices.routed_services.remove(&id);
+            self.indices.mounts.remove(&service);
             self.indices.spec_bytes -= size::of_versions(&service);
             events.push(Event::ServiceChanged(id));
             events.extend(self.stack_events(Some(&service), None));

@@ -187,6 +187,7 @@ mod tests {
             engine: Some(pb::Engine {
                 refuses_host_rights: false,
                 config_networks: Default::default(),
+                shares: Default::default(),
                 is_disk_full: false,
                 is_away: false,
                 version: "20.10.24".into(),

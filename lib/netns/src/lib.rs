@@ -43,7 +43,7 @@ pub use host_mounts::{make_names_in_mounts_of, viewpoint, with_host_mounts};
 pub use host_probe::{HostResponse, connect_to_host, probe_host};
 pub use loopback::set_loopback_up;
 pub use mount_changes::MountChanges;
-pub use mount_table::file_system_type;
+pub use mount_table::{file_system_type, mount_points};
 pub use mounts::remove;
 pub use namespace::{NetNs, NsId};
 pub use packet::{Instruction, network_packet_socket, packet_socket};

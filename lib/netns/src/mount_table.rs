@@ -26,6 +26,11 @@ pub fn file_system_type(process: &Path, device: u64) -> Option<String> {
     Some(mount.file_system)
 }
 
+/// Each mount point of the process, with the type of its file system.
+pub fn mount_points(process: &Path) -> io::Result<Vec<(PathBuf, String)>> {
+    Ok(read_mounts(process)?.into_iter().map(|mount| (mount.target, mount.file_system)).collect())
+}
+
 /// `process` is a directory such as `/proc/1`.
 pub(crate) fn read_mounts(process: &Path) -> io::Result<Vec<MountEntry>> {
     let table = std::fs::read(process.join("mountinfo"))?;

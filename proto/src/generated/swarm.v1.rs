@@ -4066,6 +4066,9 @@ pub struct Engine {
     /// new tasks avoid the node; since feature level 12
     #[prost(bool, tag = "10")]
     pub is_disk_full: bool,
+    /// the mount points of shared file systems; since feature level 13
+    #[prost(string, repeated, tag = "11")]
+    pub shares: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// What the answering manager can tell about a node being up. For information only; no decision depends on it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8095,6 +8098,8 @@ pub enum RebalanceObstacle {
     LocalVolume = 2,
     /// a rollout is open or paused, or tasks are being replaced
     Unsettled = 3,
+    /// it has to run on the node of other services
+    Linked = 4,
 }
 impl RebalanceObstacle {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -8107,6 +8112,7 @@ impl RebalanceObstacle {
             Self::NotReplicated => "REBALANCE_OBSTACLE_NOT_REPLICATED",
             Self::LocalVolume => "REBALANCE_OBSTACLE_LOCAL_VOLUME",
             Self::Unsettled => "REBALANCE_OBSTACLE_UNSETTLED",
+            Self::Linked => "REBALANCE_OBSTACLE_LINKED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -8116,6 +8122,7 @@ impl RebalanceObstacle {
             "REBALANCE_OBSTACLE_NOT_REPLICATED" => Some(Self::NotReplicated),
             "REBALANCE_OBSTACLE_LOCAL_VOLUME" => Some(Self::LocalVolume),
             "REBALANCE_OBSTACLE_UNSETTLED" => Some(Self::Unsettled),
+            "REBALANCE_OBSTACLE_LINKED" => Some(Self::Linked),
             _ => None,
         }
     }

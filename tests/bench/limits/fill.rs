@@ -80,6 +80,7 @@ fn add_engine(seed: &mut SeedState, number: u32) -> Result<()> {
         labels: Labels::new(),
         refuses_host_rights: false,
         config_networks: Default::default(),
+        shares: Default::default(),
         is_disk_full: false,
         is_away: false,
     };

@@ -13,6 +13,7 @@ use super::retry_pause::RetryPause;
 use super::swarm_leave::{SwarmLeave, remove_attachable};
 use super::transport::DockerError;
 use super::{DRIVER, RECHECK, RETRY, macvlan, offers, reconnect, standby};
+use crate::cluster::task_board::find_shares;
 use crate::context::WorkerContext;
 use crate::context::engine_setup::EngineSetup;
 use crate::served::WatchedProcess;
@@ -179,7 +180,8 @@ impl Follower<'_> {
         let in_swarm_mode = info.is_in_swarm_mode();
         self.host.engine.set_served(!in_swarm_mode);
         let existing = self.docker.list_networks().await?;
-        self.host.task_board.set_engine(&info, macvlan::config_names(&existing));
+        let shares = find_shares(&self.docker).await;
+        self.host.task_board.set_engine(&info, macvlan::config_names(&existing), shares);
         if in_swarm_mode {
             let is_manager = info.swarm.control_available;
             self.host.engine.set_troubles(vec![EngineTrouble::InSwarmMode { is_manager }]);

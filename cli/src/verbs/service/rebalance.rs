@@ -60,6 +60,7 @@ async fn rebalance(client: &Client, service: &v1::Service, args: &RebalanceArgs)
         RebalanceObstacle::Unspecified => None,
         RebalanceObstacle::NotReplicated => Some("it is not in replicated mode"),
         RebalanceObstacle::LocalVolume => Some("its tasks have local volumes"),
+        RebalanceObstacle::Linked => Some("it shares files or the Docker socket with services on its node"),
         RebalanceObstacle::Unsettled => Some("its tasks are being replaced, or its update is paused"),
     };
     match obstacle {

@@ -187,6 +187,7 @@ fn switch_does_not_wait_for_a_dead_host() {
         refuses_host_rights: false,
         is_away: false,
         config_networks: [].into(),
+        shares: [].into(),
         is_disk_full: false,
     };
     for (announced_stop, seconds) in [(false, 0), (true, 120)] {

@@ -30,7 +30,7 @@ pub(super) fn deploy(n: u64, spec: StoredSpec) -> StagedStep {
     StagedStep { step, command: Some(Command::UpdateService(Box::new(update))), depends_on: Vec::new() }
 }
 
-fn create(n: u64, spec: StoredSpec) -> StagedStep {
+pub(super) fn create(n: u64, spec: StoredSpec) -> StagedStep {
     let create = CreateService { id: id(n), spec: spec.clone(), release: ReleasePart::default() };
     StagedStep { command: Some(Command::CreateService(Box::new(create))), ..deploy(n, spec) }
 }
@@ -39,7 +39,7 @@ fn keep(name: &str) -> StagedStep {
     StagedStep { step: ReleaseStep::new(name.into(), StepKind::Keep), command: None, depends_on: Vec::new() }
 }
 
-fn after(service: &str, until: Until, mut staged: StagedStep) -> StagedStep {
+pub(super) fn after(service: &str, until: Until, mut staged: StagedStep) -> StagedStep {
     staged.step.after.push(StepWait { service: service.into(), until, is_required: true });
     staged
 }

@@ -180,6 +180,7 @@ impl World {
             labels: Labels::new(),
             refuses_host_rights: false,
             config_networks: Default::default(),
+            shares: Default::default(),
             is_disk_full: false,
             is_away: false,
         };

@@ -104,7 +104,7 @@ impl Storage {
     }
 
     /// True if some file may be in both.
-    pub(super) fn overlaps(&self, other: &Self) -> bool {
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
         let may_be_equal = |(a, b): (&String, &String)| a == b || can_expand_to(a, b) || can_expand_to(b, a);
         self.has_paths(other, |a, b| a.iter().zip(b).all(may_be_equal))
     }

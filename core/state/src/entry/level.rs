@@ -13,8 +13,8 @@ use swarm_model::{
     IPV6_DISABLED_LEVEL, KEPT_TASKS_LEVEL, LOGIN_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, ORPHANS_LEVEL,
     POLICY_LEVEL, REACHABILITY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RELEASE_RUNS_LEVEL, RELEASES_LEVEL,
     RESCHEDULE_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SAFE_DEFAULTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL,
-    SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, TUNNELS_LEVEL, TaskStatus, USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL,
-    highest_level,
+    SHARES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, TUNNELS_LEVEL, TaskStatus, USER_RENEWAL_LEVEL,
+    VOLUME_MOVES_LEVEL, highest_level,
 };
 
 impl Command {
@@ -144,7 +144,12 @@ impl Command {
             Self::NoteEngine(note) => {
                 let has_config_networks = note.engine.iter().any(|engine| !engine.config_networks.is_empty());
                 let is_disk_full = note.engine.iter().any(|engine| engine.is_disk_full);
-                highest_level(&[(has_config_networks, MACVLAN_LEVEL), (is_disk_full, FULL_DISK_LEVEL)])
+                let has_shares = note.engine.iter().any(|engine| !engine.shares.is_empty());
+                highest_level(&[
+                    (has_config_networks, MACVLAN_LEVEL),
+                    (is_disk_full, FULL_DISK_LEVEL),
+                    (has_shares, SHARES_LEVEL),
+                ])
             }
             Self::UpdateFile(update) => highest_level(&[(!update.deferred.is_empty(), SLOTS_LEVEL)]),
             Self::JudgeVersion(judge) => highest_level(&[

@@ -2,7 +2,8 @@
 
 use crate::{PlanBasis, Refusal, Stage, State};
 use swarm_model::{
-    ImageRef, Release, ReleaseRun, ReleaseWait, RequestId, Service, StackHistory, is_derived_job, stack_name,
+    ImageRef, Release, ReleaseRun, ReleaseWait, RequestId, Service, StackHistory, StoredSpec, is_derived_job,
+    stack_name,
 };
 
 impl State {
@@ -33,6 +34,17 @@ impl State {
     pub fn release_involving(&self, service: &Service) -> Option<(&Release, &ReleaseRun)> {
         let running = self.history(service.stack.as_deref()?)?.running();
         running.filter(|(_, run)| run.involves(service.spec.name.as_str()))
+    }
+
+    /// The specs that the stack's open release has yet to give to services, in the order of its steps.
+    pub fn pending_specs<'s>(&'s self, stack: &str) -> impl Iterator<Item = &'s StoredSpec> + use<'s> {
+        let run = self.history(stack).and_then(StackHistory::running).map(|(_, run)| run);
+        let steps = run.and_then(|run| Some(run.steps.iter().zip(&self.stage(&run.stage)?.steps)));
+        steps
+            .into_iter()
+            .flatten()
+            .filter(|(step, _)| step.is_pending())
+            .filter_map(|(_, staged)| staged.spec())
     }
 
     /// The release that this request has committed.

@@ -130,6 +130,7 @@ impl Tables {
         }
         for service in self.services.values() {
             indices.service_names.insert(service.spec.name.clone(), service.id);
+            indices.mounts.add(service);
             indices.spec_bytes += size::of_versions(service);
             if service.is_routed() {
                 indices.routed_services.insert(service.id);

@@ -86,6 +86,7 @@ pub fn engine(node: u64, session: u64) -> Command {
         labels: Labels::new(),
         refuses_host_rights: false,
         config_networks: Default::default(),
+        shares: Default::default(),
         is_disk_full: false,
         is_away: false,
     };

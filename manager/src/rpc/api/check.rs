@@ -1,6 +1,7 @@
 //! Validates a sequence of changes by applying them to a copy of the state.
 
 use super::cluster_images;
+use super::service_data::sharing_warnings;
 use super::service_warnings::cluster_warnings;
 use super::state_copy::{DEADLINE, StateCopy, limit_for};
 use super::volume::VolumeSearch;
@@ -8,6 +9,7 @@ use crate::access::Authorized;
 use crate::audit::{AuditObject, AuditSummary};
 use crate::rpc::ManagerContext;
 use swarm_deployer::StackScope;
+use swarm_model::Revision;
 use swarm_proto::v1;
 use swarm_state::Command;
 use tokio::time::timeout;
@@ -27,6 +29,7 @@ pub async fn check_changes(
     let check = async {
         let _running = limit_for(scope).acquire().await;
         let mut copy = StateCopy::new(ctx, scope).await?;
+        let start = copy.state.revision();
         let mut results = Vec::new();
         while let Some(change) = changes.message().await? {
             if results.len() == MAX_CHANGES {
@@ -42,11 +45,18 @@ pub async fn check_changes(
             results.push(result);
             tokio::task::yield_now().await;
         }
-        Ok(v1::CheckChangesResponse { results, warnings: cluster_warnings(&copy.state) })
+        Ok(v1::CheckChangesResponse { results, warnings: final_warnings(&copy, start) })
     };
     let too_slow =
         |_| Status::deadline_exceeded(format!("the check timed out after {} s", DEADLINE.as_secs()));
     timeout(DEADLINE, check).await.map_err(too_slow)?
+}
+
+/// The warnings about the state after all changes. The copy had the revision `start` before them.
+fn final_warnings(StateCopy { state, scope, .. }: &StateCopy, start: Revision) -> Vec<String> {
+    let changed = state.services().filter(|service| service.revision > start);
+    let specs = Vec::from_iter(changed.map(|service| &*service.spec));
+    [cluster_warnings(state), sharing_warnings(state, scope, &specs)].concat()
 }
 
 /// Fails if the command would be rejected now.

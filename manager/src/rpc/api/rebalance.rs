@@ -29,6 +29,7 @@ pub async fn start(
         }
         Err(Unmovable::NotReplicated) => response.set_obstacle(RebalanceObstacle::NotReplicated),
         Err(Unmovable::LocalVolume) => response.set_obstacle(RebalanceObstacle::LocalVolume),
+        Err(Unmovable::Linked) => response.set_obstacle(RebalanceObstacle::Linked),
         Err(Unmovable::Unsettled) => response.set_obstacle(RebalanceObstacle::Unsettled),
     });
     if !params.dry_run && !moves.is_empty() {

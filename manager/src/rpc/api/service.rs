@@ -3,7 +3,7 @@
 use super::policy::{unenforced_in_service, unmatched_rules};
 use super::records::Records;
 use super::rollback_help::with_rollback_help;
-use super::service_data::{check_data, check_writers};
+use super::service_data::{check_data, check_other_stacks, check_writers, sharing_warnings_of};
 use super::service_gates::{self, check_canary_count, promotion_warning, release_part};
 use super::service_warnings::{
     cluster_warnings, older_managers_warning, older_nodes_warning, private_alias_warnings, site_gap_warning,
@@ -30,7 +30,7 @@ use swarm_services::{
     is_built_in_network, read_service, replica_volume_warning, same_container_versions, with_host_ips,
 };
 use swarm_state::{
-    Command, CreateService, ReleasePart, Reply, ServiceChange, UpdateService, Verb, check_service_size,
+    Command, CreateService, ReleasePart, Reply, ServiceChange, State, UpdateService, Verb, check_service_size,
 };
 use tonic::Status;
 
@@ -42,6 +42,7 @@ pub async fn create(
     let (create, mut warnings) = create_command(&*ctx.replica, permit.scope(), permit.request())?;
     let name_object = naming(format!("service \"{}\"", create.spec.name));
     let command = permit.map(|_| Command::CreateService(Box::new(create)));
+    warnings.extend(ctx.replica.read(|state| check_sharing(state, &command))?);
     warnings.extend(record_existing(ctx, command.scope(), command.request(), request).await?);
     match ctx.proposer.propose(command, request).await.map_err(name_object)?.reply {
         Reply::Service { service, .. } => {
@@ -50,6 +51,12 @@ pub async fn create(
         }
         other => Err(unexpected(&other)),
     }
+}
+
+fn check_sharing(state: &State, command: &Authorized<Command>) -> Result<Vec<String>, Status> {
+    let mut warnings = check_other_stacks(state, command.scope(), command.request())?;
+    warnings.extend(sharing_warnings_of(state, command.scope(), command.request()));
+    Ok(warnings)
 }
 
 /// Returns the command and the warnings about its spec.
@@ -158,6 +165,7 @@ pub async fn update(
     let has_canaries =
         !params.is_redeploy && matches!(&update.change, ServiceChange::To(spec) if spec.canaries > 0);
     let command = permit.map(|_| Command::UpdateService(Box::new(update)));
+    warnings.extend(ctx.replica.read(|state| check_sharing(state, &command))?);
     warnings.extend(record_existing(ctx, command.scope(), command.request(), request).await?);
     let done = ctx.proposer.propose(command, request).await.map_err(name_object).map_err(add_help)?;
     // The update is committed, so a manager that stays behind only omits the warning.

@@ -1,10 +1,11 @@
 //! Checks that a change of a service gives no data a second writer, and leaves none behind unnoticed. `swarm_services` decides.
 
+use swarm_deployer::StackScope;
 use swarm_model::{Service, ServiceMode, StoredSpec};
-use swarm_planner::revival;
+use swarm_planner::{link_warnings, new_clashes, revival, twin_warning};
 use swarm_proto::v1;
-use swarm_services::{LeftBehind, check_replica_writes, parse_stored};
-use swarm_state::State;
+use swarm_services::{Harm, LeftBehind, check_replica_writes, parse_stored};
+use swarm_state::{Command, ServiceChange, State};
 use tonic::Status;
 
 const STOPPED: ServiceMode = ServiceMode::Replicated { replicas: 0 };
@@ -30,6 +31,63 @@ pub fn check_data(
 
 pub fn check_writers(after: &StoredSpec, before: Option<&StoredSpec>) -> Result<(), Status> {
     check_replica_writes(after, before).map_err(|e| Status::failed_precondition(e.to_string()))
+}
+
+/// Rejects a command that gives the database of another stack a second server. Returns the warnings about other writers.
+pub fn check_other_stacks(
+    state: &State,
+    scope: &StackScope,
+    command: &Command,
+) -> Result<Vec<String>, Status> {
+    let Some((after, before)) = changed_spec(state, command) else { return Ok(Vec::new()) };
+    let clashes = new_clashes(state, after, before);
+    // A deployer learns nothing about storage that it may not mount. Its command is rejected later.
+    if clashes.is_empty() || scope.admit(state, command.clone()).is_err() {
+        return Ok(Vec::new());
+    }
+    let viewer = viewer(scope);
+    match clashes.iter().find(|clash| clash.harm == Harm::Corruption) {
+        Some(clash) => Err(Status::failed_precondition(clash.describe(viewer))),
+        None => Ok(clashes.iter().map(|clash| clash.describe(viewer)).collect()),
+    }
+}
+
+/// The warnings about the storage that these services share. In a deploy, they hold only after its last step.
+pub fn sharing_warnings(state: &State, scope: &StackScope, specs: &[&StoredSpec]) -> Vec<String> {
+    let mut warnings = Vec::from_iter(specs.iter().filter_map(|spec| twin_warning(state, spec)));
+    warnings.sort();
+    warnings.dedup();
+    warnings.extend(link_warnings(state, specs, viewer(scope)));
+    warnings
+}
+
+/// As [`sharing_warnings`], for a command that is no part of a deploy's plan.
+pub fn sharing_warnings_of(state: &State, scope: &StackScope, command: &Command) -> Vec<String> {
+    sharing_warnings(state, scope, changed_spec(state, command).map(|(after, _)| after).as_slice())
+}
+
+/// The spec that a command gives a service, and the one that it replaces.
+fn changed_spec<'s>(
+    state: &'s State,
+    command: &'s Command,
+) -> Option<(&'s StoredSpec, Option<&'s StoredSpec>)> {
+    match command {
+        Command::CreateService(create) => Some((&create.spec, None)),
+        Command::UpdateService(update) => {
+            let service = state.service(&update.service)?;
+            let after: &StoredSpec = match &update.change {
+                ServiceChange::To(spec) => spec,
+                ServiceChange::Back => &service.rollback_target()?.spec,
+            };
+            Some((after, Some(&service.spec)))
+        }
+        _ => None,
+    }
+}
+
+/// The only stack whose services the caller may know.
+fn viewer(scope: &StackScope) -> Option<&str> {
+    scope.grants().map(|grants| grants.stack.as_str())
 }
 
 fn warning(LeftBehind { storage, .. }: &LeftBehind) -> String {

@@ -212,6 +212,7 @@ mod tests {
             labels: Default::default(),
             refuses_host_rights: false,
             config_networks: Default::default(),
+            shares: Default::default(),
             is_disk_full: false,
             is_away: false,
         };

@@ -3,6 +3,7 @@
 //! The requests become commands in the same functions as real ones, and the same rules validate them. So a copy cannot accept
 //! what the real request would reject, unless the cluster changes in between.
 
+use super::service_data::check_other_stacks;
 use super::{network, secrets_and_configs, service};
 use crate::audit::AuditObject;
 use crate::rpc::ManagerContext;
@@ -92,6 +93,7 @@ impl StateCopy {
                 Command::RemoveNetwork { network }
             }
         };
+        result.warnings.extend(check_other_stacks(state, scope, &command)?);
         Ok((command, result))
     }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::{
     EndpointId, Engine, FULL_DISK_LEVEL, IPV6_DISABLED_LEVEL, MACVLAN_LEVEL, NodeId, NodeTunnel, Readiness,
-    SessionId, TaskId, TaskState, TaskStatus,
+    SHARES_LEVEL, SessionId, TaskId, TaskState, TaskStatus,
 };
 use swarm_proto::v1;
 use swarm_state::{
@@ -223,6 +223,7 @@ impl Report for ReportedEngine {
         let recorded = &state.node(&node)?.engine;
         if let Some(engine) = &mut engine {
             engine.is_disk_full &= state.feature_level() >= FULL_DISK_LEVEL;
+            engine.shares.retain(|_| state.feature_level() >= SHARES_LEVEL);
         }
         // The rest of the report does not wait for the level that config-only networks need.
         let without_networks =
@@ -261,7 +262,11 @@ mod tests {
     fn engine_is_recorded_without_its_config_only_networks_until_their_level() {
         let level = MACVLAN_LEVEL - 1;
         let mut state = of_level(level, &[(1, level)]);
-        let engine = v1::Engine { config_networks: vec!["lan-config".into()], ..Default::default() };
+        let engine = v1::Engine {
+            config_networks: vec!["lan-config".into()],
+            shares: vec!["/mnt/nas".into()],
+            ..Default::default()
+        };
         let report = ReportedEngine { session: SessionId::from_random([1; 16]), engine: Some(engine.into()) };
         let first = report.next(&state, node_id(1)).unwrap();
         assert!(first.level() <= level, "the node would get no tasks");

@@ -8,6 +8,7 @@ mod own_pauses;
 mod report;
 mod resolv_conf;
 mod seen_data;
+mod shares;
 mod slot_volumes;
 pub(crate) mod stand_ins;
 mod volume_locks;
@@ -17,6 +18,7 @@ pub(crate) use containers::ContainerRecord;
 pub(crate) use images::{BlobSource, ImageRequest, LoadError, NeededImages, Undelivered};
 pub(crate) use report::Outdated;
 pub(crate) use resolv_conf::TaskResolvConf;
+pub(crate) use shares::find_shares;
 pub(crate) use slot_volumes::SlotVolumeRecord;
 pub(crate) use volume_locks::VolumeLock;
 
@@ -225,13 +227,19 @@ impl TaskBoard {
     }
 
     /// Notes that the engine runs.
-    pub(crate) fn set_engine(&self, info: &EngineInfo, config_networks: BTreeSet<String>) {
+    pub(crate) fn set_engine(
+        &self,
+        info: &EngineInfo,
+        config_networks: BTreeSet<String>,
+        shares: BTreeSet<String>,
+    ) {
         *self.engine_seen.lock() = Instant::now();
         self.has_live_restore.store(info.live_restore_enabled, Ordering::SeqCst);
         let offer = if self.takes_tasks && !info.is_in_swarm_mode() {
             EngineOffer::Offered(Engine {
                 refuses_host_rights: self.refuses_host_rights,
                 config_networks,
+                shares,
                 is_disk_full: matches!(&*self.engine.borrow(), EngineOffer::Offered(known) if known.is_disk_full),
                 ..engine_from_info(info)
             })
@@ -245,11 +253,12 @@ impl TaskBoard {
         });
     }
 
-    /// Tells the managers whether the engine's disk is full.
+    /// Tells the managers whether the engine's disk is full, and which shares it has.
     pub(crate) async fn watch_disk(&self, docker: &DockerClient) -> Infallible {
         loop {
             let is_full = self.images.disk.measure(docker).await.is_some_and(|disk| disk.is_full());
-            self.engine.send_if_modified(|offer| set_disk_full(offer, is_full));
+            let shares = find_shares(docker).await;
+            self.engine.send_if_modified(|offer| set_disks(offer, is_full, shares));
             tokio::time::sleep(DISK_INTERVAL).await;
         }
     }
@@ -289,9 +298,12 @@ impl TaskBoard {
 }
 
 /// Returns whether the offer has changed.
-fn set_disk_full(offer: &mut EngineOffer, is_full: bool) -> bool {
+fn set_disks(offer: &mut EngineOffer, is_full: bool, shares: BTreeSet<String>) -> bool {
     let EngineOffer::Offered(engine) = offer else { return false };
-    std::mem::replace(&mut engine.is_disk_full, is_full) != is_full
+    let has_changed = engine.is_disk_full != is_full || engine.shares != shares;
+    engine.is_disk_full = is_full;
+    engine.shares = shares;
+    has_changed
 }
 
 fn engine_from_info(info: &EngineInfo) -> Engine {
@@ -310,6 +322,7 @@ fn engine_from_info(info: &EngineInfo) -> Engine {
         refuses_host_rights: false,
         is_away: false,
         config_networks: BTreeSet::new(),
+        shares: BTreeSet::new(),
         is_disk_full: false,
     }
 }

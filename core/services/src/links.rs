@@ -1,0 +1,81 @@
+//! Decides whether two services have to run on one node.
+
+use crate::databases::is_data_directory;
+use alloc::string::String;
+use core::fmt;
+use swarm_model::{StoredSpec, stack_name};
+use swarm_spec::image::repository;
+use swarm_spec::{HostDirectory, SharedMounts, is_within};
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Link {
+    Volume(String),
+    /// The inner one of two nested directories.
+    Directory(String),
+    /// One of the two finds the other through the Docker socket.
+    Socket,
+}
+
+impl fmt::Display for Link {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Volume(name) => write!(f, "volume \"{name}\""),
+            Self::Directory(path) => write!(f, "host path \"{path}\""),
+            Self::Socket => f.write_str("the Docker socket"),
+        }
+    }
+}
+
+pub struct Linkable<'s> {
+    pub spec: &'s StoredSpec,
+    pub mounts: SharedMounts,
+}
+
+impl<'s> Linkable<'s> {
+    /// `None` if nothing can link the service. `is_local` says whether each node has its own files at a path.
+    pub fn of(spec: &'s StoredSpec, is_local: impl Fn(&str) -> bool) -> Option<Self> {
+        let mut mounts = SharedMounts::of(spec)?;
+        mounts.directories.retain(|directory| is_local(&directory.path));
+        Some(Self { spec, mounts })
+    }
+
+    pub fn stack(&self) -> Option<&'s str> {
+        stack_name(&self.spec.labels)
+    }
+
+    pub fn link_to(&self, other: &Self) -> Option<Link> {
+        let volume = self.mounts.volumes.iter().find(|name| other.mounts.volumes.contains(name));
+        let has_socket = self.mounts.finds_peers || other.mounts.finds_peers;
+        let is_peer = has_socket && self.stack().is_some() && self.stack() == other.stack();
+        let of_storage = volume.cloned().map(Link::Volume).or_else(|| self.common_directory(other));
+        of_storage.or(is_peer.then_some(Link::Socket))
+    }
+
+    /// True if a task of the `earlier` spec is in the right place for this one's directories.
+    pub fn continues(&self, earlier: &StoredSpec) -> bool {
+        let own = &self.mounts.directories;
+        let has_one =
+            |old: SharedMounts| old.directories.iter().any(|old| own.iter().any(|new| new.overlaps(old)));
+        own.is_empty()
+            || earlier.template == self.spec.template
+            || SharedMounts::of(earlier).is_some_and(has_one)
+    }
+
+    fn common_directory(&self, other: &Self) -> Option<Link> {
+        let theirs = &other.mounts.directories;
+        let mut pairs = self.mounts.directories.iter().flat_map(|a| theirs.iter().map(move |b| (a, b)));
+        let (a, b) = pairs.find(|(a, b)| {
+            (a.is_writable || b.is_writable) && a.overlaps(b) && !self.is_rival(a, other, b)
+        })?;
+        Some(Link::Directory(if is_within(&a.path, &b.path) { &a.path } else { &b.path }.clone()))
+    }
+
+    /// Two databases, or one program in two stacks, would harm each other's files. So they are not brought together.
+    fn is_rival(&self, own: &HostDirectory, other: &Self, theirs: &HostDirectory) -> bool {
+        let [a, b] = [self, other].map(|service| &service.mounts.container);
+        let are_databases = is_data_directory(a, &own.target) && is_data_directory(b, &theirs.target);
+        let is_copy =
+            self.stack() != other.stack() && own == theirs && repository(&a.image) == repository(&b.image);
+        own.is_writable && theirs.is_writable && (are_databases || is_copy)
+    }
+}
