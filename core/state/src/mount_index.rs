@@ -2,7 +2,6 @@
 //!
 //! This index reads the specs, and releases may differ in how they do that. So only the scheduler uses it, and `apply` never does.
 
-use crate::State;
 use alloc::collections::BTreeSet;
 use alloc::collections::btree_map::{BTreeMap, Entry};
 use alloc::format;
@@ -10,7 +9,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{Service, ServiceId, StoredSpec, is_derived_job, stack_name};
-use swarm_spec::{SharedMounts, is_within};
+use swarm_spec::SharedMounts;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Use {
@@ -52,6 +51,24 @@ impl MountIndex {
         }
     }
 
+    /// The services that these mounts of a service in `stack` may link it to. May repeat a service.
+    pub fn candidates<'s>(
+        &'s self,
+        mounts: &SharedMounts,
+        stack: Option<&str>,
+    ) -> impl Iterator<Item = &'s ServiceId> + use<'s> {
+        let mut keys = Vec::from_iter(mounts.volumes.iter().map(|name| (Use::MountsVolume, name.clone())));
+        for directory in &mounts.directories {
+            keys.extend(self.overlapping(Use::WritesDirectory, &directory.path));
+            if directory.is_writable {
+                keys.extend(self.overlapping(Use::ReadsDirectory, &directory.path));
+            }
+        }
+        let peers = if mounts.finds_peers { Use::IsInStack } else { Use::FindsPeersInStack };
+        keys.extend(stack.map(|stack| (peers, stack.into())));
+        keys.into_iter().filter_map(|key| self.0.get(&key)).flatten()
+    }
+
     /// The keys of a directory, and of those above and below it.
     fn overlapping(&self, kind: Use, path: &str) -> Vec<Key> {
         let above = path.match_indices('/').filter_map(|(end, _)| path.get(..end)).chain([path]);
@@ -77,34 +94,4 @@ fn keys(spec: &StoredSpec) -> Vec<Key> {
         keys.extend(mounts.finds_peers.then(|| (Use::FindsPeersInStack, stack.into())));
     }
     keys
-}
-
-impl State {
-    /// The services that these mounts of a service in `stack` may link it to. May repeat a service.
-    pub fn link_candidates<'s>(
-        &'s self,
-        mounts: &SharedMounts,
-        stack: Option<&str>,
-    ) -> impl Iterator<Item = &'s Service> + use<'s> {
-        let index = &self.indices.mounts;
-        let mut keys = Vec::from_iter(mounts.volumes.iter().map(|name| (Use::MountsVolume, name.clone())));
-        for directory in &mounts.directories {
-            keys.extend(index.overlapping(Use::WritesDirectory, &directory.path));
-            if directory.is_writable {
-                keys.extend(index.overlapping(Use::ReadsDirectory, &directory.path));
-            }
-        }
-        let peers = if mounts.finds_peers { Use::IsInStack } else { Use::FindsPeersInStack };
-        keys.extend(stack.map(|stack| (peers, stack.into())));
-        keys.into_iter().filter_map(|key| index.0.get(&key)).flatten().filter_map(|id| self.service(id))
-    }
-
-    /// True if the path lies on a shared file system. One that only a single node has mounted does not count, because all others would
-    /// create the directory on their own disks.
-    pub fn is_on_share(&self, path: &str) -> bool {
-        let engines = self.nodes().filter_map(|node| node.engine.as_ref());
-        let mut with_share =
-            engines.filter(|engine| engine.shares.iter().any(|share| is_within(path, share)));
-        with_share.nth(1).is_some()
-    }
 }

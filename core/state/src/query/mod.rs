@@ -9,6 +9,7 @@ mod image_turnover;
 pub mod images;
 mod logins;
 pub(crate) mod migrations;
+mod mounts;
 mod releases;
 mod room;
 pub mod root;

@@ -96,3 +96,35 @@ fn warning(LeftBehind { storage, .. }: &LeftBehind) -> String {
         "the data at {target} stays behind in {storage}; if you still need it, mount it there again, or copy its files"
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{apply, with_managers};
+    use serde_json::json;
+    use swarm_identity::random;
+    use swarm_model::STACK_LABEL;
+    use swarm_services::read_service;
+    use swarm_state::{CreateService, ReleasePart};
+
+    fn create(stack: &str, target: &str) -> Command {
+        let mount = json!({ "Type": "volume", "Source": "data", "Target": target });
+        let task = json!({ "ContainerSpec": { "Image": stack, "Mounts": [mount] } });
+        let document = json!({ "Labels": { STACK_LABEL: stack }, "TaskTemplate": task }).to_string();
+        let spec = read_service(&document, None, &stack.parse().unwrap(), None, &|_| None).unwrap().spec;
+        Command::CreateService(Box::new(CreateService {
+            id: random::new_id(),
+            spec,
+            release: ReleasePart::default(),
+        }))
+    }
+
+    #[test]
+    fn second_database_server_is_rejected_and_another_writer_gets_a_warning() {
+        let mut state = with_managers(&[1]);
+        apply(&mut state, create("live", "/data/db"));
+        let check = |target| check_other_stacks(&state, &StackScope::Cluster, &create("trial", target));
+        assert_eq!(check("/data/db").unwrap_err().code(), tonic::Code::FailedPrecondition);
+        assert_eq!(check("/source").unwrap().len(), 1);
+    }
+}
