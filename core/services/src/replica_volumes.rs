@@ -37,6 +37,14 @@ pub fn check_replica_writes(after: &StoredSpec, before: Option<&StoredSpec>) -> 
 }
 
 pub fn replica_volume_warning(spec: &StoredSpec) -> Option<String> {
+    // These replicas get one node.
+    if spec.has_project_volumes && may_share_node(spec) && !spec.leaves_volumes {
+        let volume = *unconfirmed_shared_writes(spec).first()?;
+        return Some(format!(
+            "all replicas write to volume \"{volume}\", which corrupts a database; if the program can share its files, give the \
+             service the label {SHARES_VOLUMES}=true"
+        ));
+    }
     if let Some(volume) = unconfirmed_shared_writes(spec).first().filter(|_| may_share_node(spec)) {
         return Some(format!(
             "replicas on the same node all write to volume \"{volume}\", which corrupts a database, and replicas on different nodes each \

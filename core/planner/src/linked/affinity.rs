@@ -29,7 +29,9 @@ pub struct Affinity<'a> {
 
 impl<'a> Affinity<'a> {
     pub fn of(state: &'a State, spec: &'a StoredSpec) -> Option<Self> {
-        let group = Group::of(state, spec)?;
+        // Under Compose, the replicas of a service share a directory of the project.
+        let group =
+            if spec.has_project_volumes { Group::around(state, spec) } else { Group::of(state, spec) }?;
         let own_tasks = group.members.first()?.tasks(state).iter().map(|task| task.id).collect();
         let mut pulls = BTreeMap::new();
         for (node, pull) in group.members.iter().flat_map(|member| pulls_of(state, member)) {

@@ -21,13 +21,18 @@ pub struct Member<'a> {
 
 pub struct Group<'a> {
     pub state: &'a State,
-    /// At least two. The search began at the first.
+    /// The search began at the first.
     pub members: Vec<Member<'a>>,
 }
 
 impl<'a> Group<'a> {
-    /// `None` if the service is linked to no other. The services of its stack count as its open release is going to leave them.
+    /// `None` if the service is linked to no other.
     pub fn of(state: &'a State, spec: &'a StoredSpec) -> Option<Self> {
+        Self::around(state, spec).filter(|group| group.members.len() > 1)
+    }
+
+    /// The service may be the only member. The services of its stack count as its open release is going to leave them.
+    pub fn around(state: &'a State, spec: &'a StoredSpec) -> Option<Self> {
         let first = linkable(state, spec)?;
         let pending = first.stack().into_iter().flat_map(|stack| state.pending_specs(stack));
         let pending: BTreeMap<_, _> = pending.map(|spec| (&spec.name, spec)).collect();
@@ -48,7 +53,7 @@ impl<'a> Group<'a> {
             members.extend(found);
             next += 1;
         }
-        (members.len() > 1).then_some(Self { state, members })
+        Some(Self { state, members })
     }
 
     pub fn specs(&self) -> impl Iterator<Item = &'a StoredSpec> + use<'a, '_> {

@@ -219,3 +219,14 @@ fn deploy_is_told_why_a_group_cannot_have_one_node() {
         link_warnings(&cluster.state, &[&on("h3", service("blog_web", &["db:/db"]))], Some("blog")).concat();
     assert!(of_deployer.contains("blog_web") && !of_deployer.contains("shop"), "{of_deployer}");
 }
+
+#[test]
+fn replicas_share_the_volume_of_a_project_directory() {
+    let replicated = |has_project_volumes| StoredSpec {
+        mode: ServiceMode::Replicated { replicas: 2 },
+        has_project_volumes,
+        ..service("shop_web", &["uploads:/uploads"])
+    };
+    let hosts = [true, false].map(|is_directory| Cluster::with_services([replicated(is_directory)]).hosts(1));
+    assert_eq!(hosts, ["h0 h0", "h0 h1"]);
+}
