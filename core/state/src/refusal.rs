@@ -371,7 +371,7 @@ pub enum Refusal {
     #[error("route {route} conflicts with a route of service \"{service}\": {reason}")]
     RouteConflict { route: String, reason: String, service: DnsName },
     #[error(
-        "host {host} belongs to service \"{service}\", which is not in this stack; remove the host there first"
+        "host {host} belongs to service \"{service}\", which is not in this stack; choose another host name, such as a subdomain for staging"
     )]
     HostOfOtherStack { host: SiteName, service: DnsName },
     #[error(
