@@ -3,6 +3,7 @@
 use crate::error::{CliError, exit, help_lines};
 use crate::footer;
 use crate::render::plain::{self, Printable};
+use std::collections::BTreeSet;
 use std::io::{ErrorKind, Write};
 
 /// Prints a result on standard output. A closed pipe is not an error.
@@ -41,13 +42,14 @@ pub fn print_help(help: &str) {
     help_lines(help).for_each(|line| say(&line));
 }
 
-/// Collects errors of a command that is given several objects. Each error is printed when it occurs, and the first one decides the exit
+/// Collects errors of a command that is given several objects. Each error is printed when it first occurs, and the first one decides the exit
 /// code.
 #[derive(Default)]
 pub struct ErrorReport {
     first_exit_code: Option<u8>,
     is_unavailable: bool,
     not_found_help: Option<&'static str>,
+    printed: BTreeSet<Vec<String>>,
 }
 
 impl ErrorReport {
@@ -65,7 +67,9 @@ impl ErrorReport {
                     Some(help) => error.with_help_if_not_found(help),
                     None => error,
                 };
-                print_error(&error);
+                if self.printed.insert(error.lines()) {
+                    print_error(&error);
+                }
                 self.is_unavailable |= error.exit_code() == exit::UNAVAILABLE;
                 self.first_exit_code.get_or_insert(error.exit_code());
                 None

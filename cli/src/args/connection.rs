@@ -60,6 +60,8 @@ pub enum Host {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Selection {
     pub destination: Destination,
+    /// The destination comes from a flag, and not from a variable.
+    pub has_destination_flag: bool,
     /// Replaces the identity of a context.
     pub identity: Option<PathBuf>,
     /// The local daemon needs no identity. One from the environment is then ignored, but a flag is an error.
@@ -111,7 +113,8 @@ impl ConnectionArgs {
         };
         let has_identity_flag = is_flag("identity");
         let identity = self.identity.filter(|_| has_identity_flag || !is_flag("context"));
-        Ok(Selection { destination, identity, has_identity_flag })
+        let has_destination_flag = is_flag("host") || is_flag("context");
+        Ok(Selection { destination, has_destination_flag, identity, has_identity_flag })
     }
 }
 

@@ -49,8 +49,8 @@ pub struct FileArgs {
     /// Read interpolation variables from a file (repeatable) [default: .env next to the first Compose file]
     #[arg(long = "env-file", value_name = "FILE", value_parser = path())]
     pub env_files: Vec<PathBuf>,
-    /// Syntax of the services' `env_file` files [default: `x-env-file-format` in the Compose file, or docker, with a note for each line that
-    /// compose would read differently]
+    /// Syntax of the services' `env_file` files [default: `x-env-file-format` in the Compose file, or compose for quoted values and
+    /// docker for others; a running stack keeps its values]
     #[arg(long, value_name = "FORMAT", value_enum, ignore_case = true)]
     pub env_file_format: Option<EnvFileFormat>,
     /// Enable a profile, or `*` for all (repeatable) [default: COMPOSE_PROFILES]
@@ -89,6 +89,9 @@ pub struct DeployArgs {
     /// Set an argument of all builds; KEY alone takes its value from the environment
     #[arg(long, value_name = "KEY[=VALUE]", value_parser = build_arg, conflicts_with = "no_build")]
     pub build_arg: Vec<(String, String)>,
+    /// Deploy although these unset variables or missing optional env files change running values
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = trimmed::<String>)]
+    pub allow_unset: Vec<String>,
     /// Validate the stack and print the plan without applying it; images are built but not uploaded
     #[arg(long)]
     pub dry_run: bool,

@@ -112,7 +112,7 @@ pub async fn dispatch(selection: Selection, command: Command) -> Result<(), CliE
         Command::Image(command) => image::dispatch(target, command).await,
         Command::Route(command) => route::dispatch(target, command).await,
         Command::Certificate(command) => certificate::dispatch(target, command).await,
-        Command::Stack(command) => stack::dispatch(target, command).await,
+        Command::Stack(command) => stack::dispatch(&selection, target, command).await,
         Command::Service(command) => service::dispatch(target, command).await,
         Command::Secret(command) => {
             service::secrets_and_configs::dispatch(target, SecretOrConfigKind::Secret, command).await

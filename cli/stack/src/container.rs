@@ -85,8 +85,12 @@ pub fn words(key: &'static str, fields: &Fields<'_>) -> Option<Vec<String>> {
 pub fn environment(fields: &Fields<'_>, scope: &Scope<'_>) -> BTreeSet<String> {
     let all = fields.pairs("environment");
     if let Some(Node { value: Value::Map(entries), .. }) = fields.peek("environment") {
-        for Entry { key, node, .. } in entries.iter().filter(|entry| entry.node.is_literal) {
-            if node.as_text().is_some_and(values::is_respelled_by_compose) {
+        for Entry { key, node, .. } in entries {
+            if node.as_text().is_some_and(|value| value.starts_with("secret://")) {
+                let help = "use `${NAME}`, or mount the secret with `secrets`";
+                fields.findings.note(node.at, format!("the value of \"{key}\" is used literally, because only Uncloud resolves `secret://`; {help}"));
+            }
+            if node.is_literal && node.as_text().is_some_and(values::is_respelled_by_compose) {
                 let why = "Compose would parse it as a number, date or boolean; quote it";
                 fields.findings.note(node.at, format!("the value of \"{key}\" is used literally, but {why}"));
             }

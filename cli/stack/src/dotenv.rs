@@ -55,9 +55,10 @@ pub struct EnvFile {
     pub text: String,
     /// False if `text` has U+FFFD in place of invalid bytes. They are harmless in comments.
     is_valid_utf8: bool,
-    /// The statements before `error`.
+    /// Without the lines that have an error.
     pub statements: Vec<Statement>,
     pub notes: Vec<EnvProblem>,
+    /// The first one.
     pub error: Option<EnvProblem>,
 }
 
@@ -65,6 +66,8 @@ pub struct Statement {
     pub line: usize,
     pub key: String,
     pub value: Written,
+    /// The line of the closing quote, if the value is wholly in quotes and shares its lines with no other statement.
+    pub closing_line: Option<usize>,
 }
 
 /// A value without its quotes, escapes and comment.
@@ -114,7 +117,11 @@ impl EnvFile {
             notes: Vec::new(),
             error: None,
         };
-        file.error = file.parse_statements(&mut Cursor { rest: &text, line: 1 }).err();
+        let mut cursor = Cursor { rest: &text, line: 1 };
+        while let Err(error) = file.parse_statements(&mut cursor) {
+            file.error.get_or_insert(error);
+            cursor.take_until(|next| next == '\n');
+        }
         Ok(file)
     }
 
@@ -126,13 +133,15 @@ impl EnvFile {
         Err(EnvProblem { line, text: "this line is not valid UTF-8".into() })
     }
 
+    /// Stops at the start of a statement that has an error.
     fn parse_statements(&mut self, cursor: &mut Cursor<'_>) -> Result<(), EnvProblem> {
         // The line on which the last quoted value ended.
         let mut quote_line = None;
         while cursor.skip_to_statement() {
             let line = cursor.line;
             let follows_quote = quote_line == Some(line);
-            let statement = cursor.statement().map_err(|text| EnvProblem {
+            let mut after = *cursor;
+            let mut statement = after.statement().map_err(|text| EnvProblem {
                 line,
                 text: if follows_quote { "unexpected text after the closing quote".into() } else { text },
             })?;
@@ -143,21 +152,25 @@ impl EnvFile {
                         line,
                         text: "the text after the closing quote is ignored".into(),
                     });
+                    *cursor = after;
                     continue;
                 }
                 Written::Inherited => {}
                 Written::Unquoted(text) => self.check_encoding(text, line)?,
                 Written::SingleQuoted(text) | Written::DoubleQuoted(text) => {
                     self.check_encoding(text, line)?;
-                    quote_line = Some(cursor.line);
+                    quote_line = Some(after.line);
+                    statement.closing_line = quote_line.filter(|_| !follows_quote && after.is_at_line_end());
                 }
             }
+            *cursor = after;
             self.statements.push(statement);
         }
         Ok(())
     }
 }
 
+#[derive(Clone, Copy)]
 struct Cursor<'t> {
     rest: &'t str,
     line: usize,
@@ -177,6 +190,15 @@ impl<'t> Cursor<'t> {
         let Some(rest) = self.rest.strip_prefix(any_of) else { return false };
         self.rest = rest;
         true
+    }
+
+    /// True if at most a comment is left on this line.
+    fn is_at_line_end(&self) -> bool {
+        self.rest
+            .trim_start_matches([' ', '\t', '\r'])
+            .chars()
+            .next()
+            .is_none_or(|next| matches!(next, '\n' | '#'))
     }
 
     /// Skips whitespace and comments. Returns false at the end.
@@ -201,7 +223,7 @@ impl<'t> Cursor<'t> {
             return Err("expected NAME=VALUE".into());
         }
         let value = if self.eat(&['=', ':']) { self.value(key)? } else { Written::Inherited };
-        Ok(Statement { line, key: key.to_owned(), value })
+        Ok(Statement { line, key: key.to_owned(), value, closing_line: None })
     }
 
     fn value(&mut self, key: &str) -> Result<Written, String> {

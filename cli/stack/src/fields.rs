@@ -168,13 +168,13 @@ impl<'n> Fields<'n> {
         value
     }
 
-    /// Reports the keys that were not taken, as their rows say. Those that begin with `x-` are for other programs.
+    /// Reports the keys that were not taken, as their rows say. Others that begin with `x-` are for other programs.
     pub fn finish(self) {
         let taken = self.taken.borrow();
         for Entry { key, at, node } in self.entries.iter().filter(|entry| !taken.contains(entry.key.as_str()))
         {
-            let is_rejected = self.section.row(key).is_some_and(|row| row.support == Support::Rejected);
-            if key.starts_with("x-") && !is_rejected {
+            let is_unsupported = self.section.row(key).is_some_and(|row| row.support != Support::Supported);
+            if key.starts_with("x-") && !is_unsupported {
                 if let Some(why) = intended_extension(key).filter(|_| !node.defines_anchor()) {
                     self.findings.note(*at, format!("`{key}` has no effect: {why}"));
                 }

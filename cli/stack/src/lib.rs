@@ -9,6 +9,7 @@
 //! - `plan/`: computes the steps of a deploy
 //! - `build/`: describes the images to build
 //! - `project_mounts/`: decides which bind mounts travel with a release
+//! - `running/`: keeps a deploy from losing the values that run
 //! - `release/`: turns a release back into a stack
 
 mod backups;
@@ -45,6 +46,7 @@ pub mod release;
 mod resources;
 mod route_labels;
 mod routes;
+pub mod running;
 mod scope;
 mod secrets_and_configs;
 mod sections;

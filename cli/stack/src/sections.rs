@@ -50,6 +50,7 @@ pub fn read_sections(
     if top.peek("name").and_then(Node::as_text) == Some(inputs.stack) {
         top.accept("name");
     }
+    let context = top.text("x-context");
     top.finish();
     let drafts = services
         .active
@@ -81,6 +82,8 @@ pub fn read_sections(
         builds,
         build_names,
         inactive_services: Vec::new(),
+        origins: BTreeMap::new(),
+        context,
         notes: Vec::new(),
         sources: Vec::new(),
         restores: None,

@@ -5,6 +5,7 @@ use crate::build::{Build, ImageSource, OptionalBuild};
 use crate::client_path::ClientPath;
 use crate::gate_labels::{replace_step_images, step_images};
 use crate::problem::Problem;
+use crate::running::Origins;
 use std::collections::BTreeMap;
 use swarm_model::{BACKUP_LABEL_PREFIX, CANARY_LABEL, NetworkSpec, PRE_START_LABEL, SecretOrConfigKind};
 use swarm_spec::{MountType, ServiceSpec, image};
@@ -91,6 +92,10 @@ pub struct Stack {
     pub build_names: BTreeMap<String, ImageSource>,
     /// The full names of the services that are left out because none of their profiles is active.
     pub inactive_services: Vec<String>,
+    /// By the key of the service.
+    pub origins: BTreeMap<String, Origins>,
+    /// The context that `x-context` names.
+    pub context: Option<String>,
     /// Keys that have no effect, and variables without a value.
     pub notes: Vec<Problem>,
     /// The names of the files, for the positions.
@@ -176,6 +181,11 @@ impl Stack {
             .iter()
             .flat_map(|service| service.spec.labels.keys())
             .any(|label| label.starts_with(BACKUP_LABEL_PREFIX))
+    }
+
+    /// True if a setting uses an unset variable or a missing env file.
+    pub fn has_gaps(&self) -> bool {
+        self.origins.values().any(|origins| !origins.gaps.is_empty())
     }
 
     /// True if a service has a hook or canaries.

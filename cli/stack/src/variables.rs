@@ -16,6 +16,8 @@ const MAX_SUBSTITUTIONS: usize = 1_000_000;
 pub struct Expander {
     /// The names of variables that have no value and no default. They count as empty.
     pub unset: BTreeSet<String>,
+    /// The names of variables that have no value, where the text says what applies instead.
+    pub defaulted: BTreeSet<String>,
     /// The names and values of the variables that were inserted, in order.
     pub inserted: Vec<(String, String)>,
     substitutions: usize,
@@ -89,7 +91,11 @@ impl Expander {
             Some(form) => (true, form),
             None => (false, form),
         };
-        let found = match self.look_up(name, lookup)? {
+        let found = self.look_up(name, lookup)?;
+        if found.is_none() && !form.is_empty() {
+            self.defaulted.insert(name.to_owned());
+        }
+        let found = match found {
             Some(value) if has_colon && value.is_empty() => None,
             found => found,
         };

@@ -59,6 +59,32 @@ async fn flags_override_variables_which_override_the_selected_context() {
 }
 
 #[tokio::test]
+async fn x_context_yields_only_to_a_flag_and_never_falls_back() {
+    let user = User::new().await;
+    assert_eq!(user.run("context use one").await.code, 0);
+    let file = user.config.path().join("compose.yml");
+    for (context, variable, flag, expected) in [
+        ("two", None, "", Some("two")),
+        ("two", Some("two"), "", Some("two")),
+        ("two", None, "--context one", Some("one")),
+        ("two", Some("one"), "", None),
+        ("unknown", None, "", None),
+        ("$UNSET", None, "", None),
+    ] {
+        fs::write(&file, format!("x-context: {context}\nservices: {{a: {{image: a}}}}")).unwrap();
+        let before = [&user.one, &user.two].map(|daemon| daemon.asked().len());
+        let variables = Vec::from_iter(variable.map(|name| ("SWARM_CONTEXT", name)));
+        let outcome = user
+            .run_with(&variables, &format!("{flag} stack deploy --dry-run -c {} s", file.display()))
+            .await;
+        let reached = [user.one.asked().len() > before[0], user.two.asked().len() > before[1]];
+        assert_eq!(reached, ["one", "two"].map(|name| expected == Some(name)), "{outcome:?}");
+        let said = expected.map_or("`x-context`".into(), |name| format!("(context \"{name}\")"));
+        assert!(outcome.err.contains(&said), "{outcome:?}");
+    }
+}
+
+#[tokio::test]
 async fn existing_or_selected_context_is_changed_only_with_force() {
     let user = User::new().await;
     let create = format!("context create one -H {}", user.two.socket().display());

@@ -76,7 +76,7 @@ fn task(n: u8, service: &v1::Service, slot: u32, state: TaskState) -> v1::Task {
     }
 }
 
-/// Rejects a service that publishes port 2377. Every registry login is new.
+/// Rejects a service that publishes port 2377, and 99 replicas. Every registry login is new.
 pub fn check(change: &v1::PlannedChange) -> v1::ChangeResult {
     match &change.request {
         Some(Request::CreateService(request)) if request.document.contains("2377") => v1::ChangeResult {
@@ -84,6 +84,13 @@ pub fn check(change: &v1::PlannedChange) -> v1::ChangeResult {
             error: "port 2377/tcp is reserved for managers".into(),
             ..Default::default()
         },
+        Some(Request::UpdateService(request)) if request.document.contains("\"Replicas\":99") => {
+            v1::ChangeResult {
+                code: tonic::Code::FailedPrecondition.into(),
+                error: "too many replicas".into(),
+                ..Default::default()
+            }
+        }
         Some(Request::UpdateService(request)) => {
             v1::ChangeResult { has_new_data: !request.registry_login.is_empty(), ..Default::default() }
         }

@@ -1,5 +1,6 @@
 //! Commands about services, secrets and configs.
 
+mod batch;
 mod create;
 pub mod data;
 pub mod facts;

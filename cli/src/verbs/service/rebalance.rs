@@ -10,7 +10,7 @@ use crate::client::{Client, Target, call, request_id};
 use crate::error::{CliError, exit};
 use crate::render::sort::natural;
 use crate::render::words::some_of;
-use crate::stdio::{print, print_error, print_warnings};
+use crate::stdio::{ErrorReport, print, print_error, print_warnings, say};
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 use swarm_model::{ServiceMode, UpdateRules};
@@ -27,6 +27,9 @@ pub async fn run(target: &Target, args: RebalanceArgs) -> Result<(), CliError> {
         });
         services.sort_by(|a, b| natural(&a.name, &b.name));
     }
+    if args.services.len() > 1 && !args.dry_run {
+        check_movable(&client, &services).await?;
+    }
     let mut result = Ok(());
     for service in &services {
         match rebalance(&client, service, &args).await {
@@ -40,6 +43,40 @@ pub async fn run(target: &Target, args: RebalanceArgs) -> Result<(), CliError> {
     result
 }
 
+/// Asks about all services before the first one moves.
+async fn check_movable(client: &Client, services: &[v1::Service]) -> Result<(), CliError> {
+    let mut errors = ErrorReport::default();
+    for service in services {
+        if let Some(reason) = obstacle(&request_moves(client, service, true).await?) {
+            errors.ok::<()>(Err(cannot_rebalance(&service.name, reason)));
+        }
+    }
+    errors.finish().inspect_err(|_| say("note: nothing was changed"))
+}
+
+async fn request_moves(
+    client: &Client,
+    service: &v1::Service,
+    dry_run: bool,
+) -> Result<v1::RebalanceServiceResponse, CliError> {
+    let request =
+        v1::RebalanceServiceRequest { reference: service.id.clone(), dry_run, request_id: request_id()? };
+    call(client.control().rebalance_service(request)).await
+}
+
+fn obstacle(response: &v1::RebalanceServiceResponse) -> Option<&'static str> {
+    match response.obstacle() {
+        RebalanceObstacle::Unspecified => None,
+        RebalanceObstacle::NotReplicated => Some("it is not in replicated mode"),
+        RebalanceObstacle::LocalVolume => Some("its tasks have local volumes"),
+        RebalanceObstacle::Unsettled => Some("its tasks are being replaced, or its update is paused"),
+    }
+}
+
+fn cannot_rebalance(name: &str, reason: &str) -> CliError {
+    CliError::Failed(format!("cannot rebalance service \"{name}\": {reason}"))
+}
+
 async fn rebalance(client: &Client, service: &v1::Service, args: &RebalanceArgs) -> Result<(), CliError> {
     let name = &service.name;
     let (spec, reported) = (spec_of(service)?, anonymous_volumes(&client.tasks(&service.id).await?));
@@ -50,23 +87,10 @@ async fn rebalance(client: &Client, service: &v1::Service, args: &RebalanceArgs)
         }
         print_warnings(&[format!("service \"{name}\": {risk}")]);
     }
-    let request = v1::RebalanceServiceRequest {
-        reference: service.id.clone(),
-        dry_run: args.dry_run,
-        request_id: request_id()?,
-    };
-    let response = call(client.control().rebalance_service(request)).await?;
-    let obstacle = match response.obstacle() {
-        RebalanceObstacle::Unspecified => None,
-        RebalanceObstacle::NotReplicated => Some("it is not in replicated mode"),
-        RebalanceObstacle::LocalVolume => Some("its tasks have local volumes"),
-        RebalanceObstacle::Unsettled => Some("its tasks are being replaced, or its update is paused"),
-    };
-    match obstacle {
+    let response = request_moves(client, service, args.dry_run).await?;
+    match obstacle(&response) {
         Some(reason) if args.services.is_empty() => return print(&format!("{name}   skipped: {reason}\n")),
-        Some(reason) => {
-            return Err(CliError::Failed(format!("cannot rebalance service \"{name}\": {reason}")));
-        }
+        Some(reason) => return Err(cannot_rebalance(name, reason)),
         None if response.moves.is_empty() => return print(&format!("{name}   nothing to move\n")),
         None => {}
     }

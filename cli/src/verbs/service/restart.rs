@@ -1,10 +1,10 @@
 //! `service restart`: replaces all tasks in a rolling update that changes nothing else.
 
 use super::scale::{find, find_each, request, wait};
-use super::spec_of;
 use super::wait::{Watch, undo_or_retry};
+use super::{batch, spec_of};
 use crate::args::service::RestartArgs;
-use crate::client::{Client, Target, call};
+use crate::client::{Client, Target};
 use crate::error::CliError;
 use crate::render::gates::{awaits_hook, failed_hook};
 use crate::stdio::{print_warnings, say};
@@ -23,9 +23,7 @@ pub async fn run(target: &Target, args: RestartArgs) -> Result<(), CliError> {
     let updates = services.iter().map(|service| forced_update(service, args.no_hook));
     let updates = updates.collect::<Result<Vec<_>, _>>()?;
     let watch = Watch::new(&client, &services).await?;
-    for update in updates {
-        print_warnings(&call(client.control().update_service(update)).await?.warnings);
-    }
+    batch::update(&client, updates).await?;
     let result = wait(watch, &services, args.detach).await;
     if result.is_err() {
         suggest_no_hook(&client, &services).await;

@@ -1,11 +1,10 @@
 //! `service scale`, and what it shares with other commands that change services.
 
-use super::spec_of;
 use super::wait::{Watch, has_paused_update};
+use super::{batch, spec_of};
 use crate::args::service::ScaleArgs;
-use crate::client::{Client, Target, call, request_id};
+use crate::client::{Client, Target, request_id};
 use crate::error::{CliError, exit, list_help};
-use crate::stdio::print_warnings;
 use swarm_model::Escaped;
 use swarm_proto::v1;
 use swarm_spec::Mode;
@@ -35,9 +34,7 @@ pub async fn scale(target: &Target, args: ScaleArgs) -> Result<(), CliError> {
         services.push(service);
     }
     let watch = Watch::new(&client, &services).await?.for_scaling();
-    for update in updates {
-        print_warnings(&call(client.control().update_service(update)).await?.warnings);
-    }
+    batch::update(&client, updates).await?;
     wait(watch, &services, args.detach).await
 }
 

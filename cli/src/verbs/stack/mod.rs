@@ -7,6 +7,7 @@ mod follow;
 mod history;
 mod logs;
 mod ls;
+mod problems;
 mod promote;
 mod ps;
 mod read;
@@ -15,6 +16,9 @@ mod rm;
 mod scope;
 mod services;
 
+pub use deploy::check_changes;
+
+use crate::args::connection::Selection;
 use crate::args::stack::StackCommand;
 use crate::client::Target;
 use crate::error::CliError;
@@ -24,9 +28,9 @@ fn not_found(stack: &str) -> CliError {
         .with_help("`swarmctl stack ls` lists the stacks")
 }
 
-pub async fn dispatch(target: &Target, command: StackCommand) -> Result<(), CliError> {
+pub async fn dispatch(selection: &Selection, target: &Target, command: StackCommand) -> Result<(), CliError> {
     match command {
-        StackCommand::Deploy(args) => deploy::run(target, args).await,
+        StackCommand::Deploy(args) => deploy::run(selection, target, args).await,
         StackCommand::Ls(args) => ls::run(target, args).await,
         StackCommand::Ps(args) => ps::run(target, args).await,
         StackCommand::Services(args) => services::run(target, args).await,

@@ -1,8 +1,9 @@
 //! Finds and reads the files of a stack, and the variables for them.
 
+use super::problems::{notes, report};
 use crate::args::stack::{EnvFileFormat, FileArgs, StackConfigArgs};
 use crate::error::CliError;
-use crate::stdio::{print, print_error, say};
+use crate::stdio::{print, say};
 use crate::verbs::input::{is_stdin, read_argument, read_file};
 use serde_json::{Value, json};
 use std::cell::RefCell;
@@ -11,9 +12,11 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf, absolute};
 use swarm_model::escape_json;
 use swarm_model::typed::yes_or_no;
+use swarm_stack::plan::Deployed;
+use swarm_stack::running::keep_running_values;
 use swarm_stack::{
-    Build, BuildOptions, EnvProblem, EnvVariables, Inputs, MAX_FILE_BYTES, Options, Problem, Source, Stack,
-    decode, read_env, read_stack_with,
+    Build, BuildOptions, EnvProblem, EnvVariables, Inputs, MAX_FILE_BYTES, Options, Source, Stack, decode,
+    read_env, read_stack_with,
 };
 
 /// The default file names and the override file names are both in Compose's order of preference.
@@ -42,6 +45,10 @@ impl StackFiles {
         let options = Options { is_remote, incomplete_variables: incomplete, ..options(args) };
         let sources = paths.iter().map(|path| source(path)).collect::<Result<_, _>>()?;
         Ok(Self { paths, sources, variables, options, contents: RefCell::default() })
+    }
+
+    pub fn set_remote(&mut self, is_remote: bool) {
+        self.options.is_remote = is_remote;
     }
 
     /// Reports each problem with its position in the files.
@@ -78,21 +85,6 @@ impl StackFiles {
         self.contents.borrow_mut().insert(path.to_owned(), content.clone());
         content
     }
-}
-
-pub fn print_notes(stack: &Stack) {
-    stack.notes.iter().for_each(|note| say(&format!("note: {}", Stack::show(&stack.sources, note))));
-}
-
-/// Prints all problems but the last, which becomes the command's error.
-pub fn report(kind: fn(String) -> CliError, sources: &[String], problems: &[Problem]) -> CliError {
-    let Some((last, others)) = problems.split_last() else {
-        return CliError::Failed("invalid stack files".into());
-    };
-    for problem in others {
-        print_error(&CliError::from_message(kind, &Stack::show(sources, problem)));
-    }
-    CliError::from_message(kind, &Stack::show(sources, last))
 }
 
 fn options(args: &FileArgs) -> Options {
@@ -231,8 +223,10 @@ fn expand_home(path: &str) -> PathBuf {
 /// Prints the services, networks, secrets and configs that the files describe, without the contents of secrets.
 pub fn print_config(args: &StackConfigArgs) -> Result<(), CliError> {
     let is_remote = false;
-    let stack = StackFiles::open(&args.files, is_remote)?.read(&args.stack, BuildOptions::default())?;
-    print_notes(&stack);
+    let mut stack = StackFiles::open(&args.files, is_remote)?.read(&args.stack, BuildOptions::default())?;
+    keep_running_values(&args.stack, &mut stack, &Deployed::default())
+        .map_err(|cut| report(CliError::Failed, &stack.sources, &cut))?;
+    notes(&stack).for_each(|note| say(&note));
     let networks = stack
         .networks
         .iter()
@@ -245,6 +239,9 @@ pub fn print_config(args: &StackConfigArgs) -> Result<(), CliError> {
         "Networks": networks.collect::<Vec<_>>(),
         "Files": files.collect::<Vec<_>>(),
     });
+    if let Some((context, sections)) = stack.context.as_deref().zip(shown.as_object_mut()) {
+        sections.insert("Context".into(), context.into());
+    }
     if !stack.builds.is_empty()
         && let Some(sections) = shown.as_object_mut()
     {

@@ -136,6 +136,12 @@ pub static SERVICE: Section = Section {
         ignored(&["uts"], "the container has its own hostname"),
         ignored(&["volume_driver"], "set `driver` under the top-level `volumes` key instead"),
         ignored(&["volumes_from"], "those volumes are not mounted; list them under `volumes`"),
+        ignored(&["x-caddy"], "the proxy is not Caddy; declare routes, redirects and logins under `x-ports`"),
+        ignored(
+            &["x-machines"],
+            "tasks may run on any node; use `deploy.placement.constraints`, such as `node.hostname == NAME`",
+        ),
+        ignored(&["x-pre_deploy"], "the command does not run; make it a step of `pre_start`"),
         rejected(&["models"], "nodes have no model runner; run the model as a service"),
         rejected(&["provider"], "only containers can be services"),
     ],

@@ -18,6 +18,7 @@ pub static FILE: Section = Section {
             &["x-env-file-format"],
             "`docker` or `compose`: how `env_file` is read; not a key of the specification",
         ),
+        supported(&["x-context"], "the context that `stack deploy` uses; not a key of the specification"),
         implied(&["version"], "all versions are treated the same"),
         ignored(&["models"], "nodes have no model runner"),
         ignored(&["name"], "the stack name comes from the command line"),
@@ -82,6 +83,10 @@ pub static SECRET_OR_CONFIG: Section = Section {
         rejected(
             &["driver", "driver_opts"],
             "the cluster stores secrets itself; use `file` or `environment`",
+        ),
+        rejected(
+            &["x-command"],
+            "a deploy runs no commands; put the output into a variable, and name it in `environment`",
         ),
     ],
 };

@@ -1,16 +1,19 @@
 //! Moves what `env_file` and `label_file` name into the `environment` and `labels` of each service.
 //!
-//! `docker stack deploy` and Compose read different values from the same `env_file`. Running stacks depend on Docker's, so that format is
-//! the default, and each line that Compose would read differently gets a note.
+//! `docker stack deploy` and Compose read different values from the same `env_file`. Unless a format is chosen, a value that is wholly in
+//! quotes is Compose's, and any other is Docker's, with a note if they differ. `running/quotes.rs` keeps the values of running services.
 
 use super::Loader;
-use super::env_formats::{Line, Reading, USE_COMPOSE, docker_lines};
+use super::env_formats::{Line, Reading, docker_lines};
+use super::env_spans::Spans;
+use super::paths::join;
 use crate::At;
-use crate::dotenv::EnvFile;
+use crate::dotenv::{EnvFile, Written};
 use crate::fields::{Fields, text};
 use crate::inputs::EnvFileFormat;
 use crate::keys;
 use crate::merge::{merge, pairs_to_map};
+use crate::running::{EnvValue, Gap, Missing, Origins, Setting, USE_COMPOSE, cut_value};
 use crate::variables::Expander;
 use crate::yaml::{Entry, Node, Size, Value};
 use std::collections::BTreeMap;
@@ -20,7 +23,7 @@ pub const FORMAT_KEY: &str = "x-env-file-format";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Format {
-    /// Docker's values, with notes where Compose's differ.
+    /// Compose's values where they are in quotes. Otherwise Docker's, with notes where Compose's differ.
     Unspecified,
     Docker,
     /// Docker's values, in Compose too: `format: raw`.
@@ -32,12 +35,24 @@ enum Format {
 struct Parsed {
     file_index: usize,
     file: EnvFile,
+    spans: Spans,
     /// How Compose would read a line differently, by line.
     differences: BTreeMap<usize, String>,
 }
 
-/// Values by name, each with the position of its line.
-type Values = BTreeMap<String, (String, At)>;
+/// What the files of one service have.
+#[derive(Default)]
+struct Values {
+    by_name: BTreeMap<String, FileValue>,
+    /// The names without a value, and the optional files that are missing.
+    gaps: Vec<Gap>,
+}
+
+struct FileValue {
+    at: At,
+    line: Line,
+    stray_variables: Vec<String>,
+}
 
 struct Reader<'l> {
     loader: &'l Loader<'l>,
@@ -47,13 +62,22 @@ struct Reader<'l> {
 }
 
 impl Loader<'_> {
-    /// Returns `None` if the stack exceeds its limits.
-    pub(super) fn read_env_files(&self, root: &Node, services: &mut [Entry]) -> Option<()> {
+    /// Returns the origins of each service's values, by its key, or `None` if the stack exceeds its limits.
+    pub(super) fn read_env_files(
+        &self,
+        root: &Node,
+        services: &mut [Entry],
+    ) -> Option<BTreeMap<String, Origins>> {
         let format = self.default_format(root);
         let mut reader = Reader { loader: self, files: BTreeMap::new(), expander: Expander::default() };
-        for service in services {
-            reader.inline(&mut service.node, ("env_file", "environment"), format);
-            reader.inline(&mut service.node, ("label_file", "labels"), Format::Compose);
+        let mut origins = BTreeMap::new();
+        for Entry { key, node, .. } in services {
+            let variables = reader.inline(node, ("env_file", "environment"), format);
+            let labels = reader.inline(node, ("label_file", "labels"), Format::Compose);
+            for FileValue { at, line, .. } in labels.by_name.values().filter(|value| value.line.is_cut) {
+                self.findings.error(*at, format!("{}; put it in quotes", cut_value(&line.key)));
+            }
+            origins.insert(key.clone(), variables.into_origins());
         }
         for Parsed { file_index, differences, .. } in reader.files.into_values().flatten() {
             let last_line = differences.keys().last().copied();
@@ -68,7 +92,8 @@ impl Loader<'_> {
             }
         }
         // Spending nothing only checks whether the limits were exceeded above.
-        self.spend(root.at, Size::default())
+        self.spend(root.at, Size::default())?;
+        Some(origins)
     }
 
     fn default_format(&self, root: &Node) -> Format {
@@ -86,8 +111,13 @@ impl Loader<'_> {
         }
     }
 
-    /// Returns the path and the format of an item of `env_file`, or `None` if it is optional and missing.
-    fn env_file_item(&self, item: &Node, format: Format) -> Option<(String, Format)> {
+    /// Returns the path and the format of an item of `env_file`. The path of one that is optional and missing goes to `skipped` instead.
+    fn env_file_item(
+        &self,
+        item: &Node,
+        format: Format,
+        skipped: &mut Vec<(At, String)>,
+    ) -> Option<(String, Format)> {
         if !matches!(item.value, Value::Map(_)) {
             return Some((text(item, &self.findings)?, format));
         }
@@ -100,30 +130,65 @@ impl Loader<'_> {
             self.findings.error(item.at, "an `env_file` entry requires `path`");
             return None;
         };
-        (is_required || (self.inputs.exists)(&path)).then_some((path, format))
+        if is_required || (self.inputs.exists)(&path) {
+            return Some((path, format));
+        }
+        skipped.push((item.at, join("", &path)));
+        None
+    }
+}
+
+impl Values {
+    fn into_origins(self) -> Origins {
+        let mut env_values = Vec::new();
+        for FileValue { at, line, stray_variables } in self.by_name.into_values() {
+            let Line { key, value, literal, is_cut, .. } = line;
+            if literal.is_some() || is_cut || !stray_variables.is_empty() {
+                env_values.push(EnvValue { at, key, value, literal, is_cut, stray_variables });
+            }
+        }
+        Origins { env_values, gaps: self.gaps }
     }
 }
 
 impl Reader<'_> {
-    /// Replaces the key `from` by entries under the key `to`. The service's own entries take precedence.
-    fn inline(&mut self, service: &mut Node, (from, to): (&str, &str), format: Format) {
-        let Some(items) = service.remove(from) else { return };
+    /// Replaces the key `from` by entries under the key `to`. The service's own entries take precedence, and are not in the result.
+    fn inline(&mut self, service: &mut Node, (from, to): (&str, &str), format: Format) -> Values {
+        let mut values = Values::default();
+        let Some(items) = service.remove(from) else { return values };
         let mut own = service.remove(to).unwrap_or(Node::new(items.at, Value::Map(Vec::new())));
         pairs_to_map(&mut own);
         let inline_values: BTreeMap<&str, Option<&str>> =
             own.entries_mut().iter().map(|entry| (entry.key.as_str(), entry.node.as_text())).collect();
-        let mut values = Values::new();
+        let mut skipped = Vec::new();
         for item in items.items() {
-            if let Some((path, format)) = self.loader.env_file_item(item, format) {
+            if let Some((path, format)) = self.loader.env_file_item(item, format, &mut skipped) {
                 self.add(item.at, (&path, format), &inline_values, &mut values);
             }
         }
-        let entries = values.into_iter().map(|(key, (value, at))| Entry::new(key, at, Value::Text(value)));
+        for (at, path) in skipped {
+            let own = inline_values.keys().map(ToString::to_string).collect();
+            values.gaps.push(Gap {
+                at,
+                missing: Missing::EnvFile(path),
+                setting: Setting::OtherVariables { own },
+            });
+        }
+        let entries = values
+            .by_name
+            .iter()
+            .map(|(key, one)| Entry::new(key, one.at, Value::Text(one.line.value.clone())));
         // The merge rules do not depend on the service's name.
-        let node = merge(&["services", "", to], Node::new(items.at, Value::Map(entries.collect())), own);
+        let mut node = merge(&["services", "", to], Node::new(items.at, Value::Map(entries.collect())), own);
+        for Entry { key, node, .. } in node.entries_mut() {
+            if values.by_name.get(key).is_some_and(|value| value.at != node.at) {
+                values.by_name.remove(key);
+            }
+        }
         if let Value::Map(entries) = &mut service.value {
             entries.push(Entry { key: to.into(), at: node.at, node });
         }
+        values
     }
 
     /// Adds the values of one file. `inline_values` are those that the service sets itself.
@@ -137,23 +202,29 @@ impl Reader<'_> {
         let loader = self.loader;
         let parse = || {
             let file = loader.readable(at, path, EnvFile::parse(&loader.read(at, path)?))?;
-            Some(Parsed { file_index: loader.add_source(path), file, differences: BTreeMap::new() })
+            Some(Parsed {
+                file_index: loader.add_source(path),
+                spans: Spans::find(&file),
+                file,
+                differences: BTreeMap::new(),
+            })
         };
-        let Parsed { file_index, file, differences } =
+        let Parsed { file_index, file, spans, differences } =
             self.files.entry(path.into()).or_insert_with(parse).as_mut()?;
         loader.spend(at, Size { values: file.statements.len(), bytes: file.text.len(), depth: 0 })?;
         let at_line = |line| At { file: *file_index, line, column: 1 };
         let inline_value = |name: &str| inline_values.get(name).copied().flatten().map(String::from);
         // The caller's variables take precedence over the service's own entries.
         let outer = |name: &str| (loader.inputs.variables)(name).or_else(|| inline_value(name));
-        let earlier_files = |name: &str| values.get(name).map(|(value, _)| value.clone());
-        let compose = Reading::by_compose(file, &mut self.expander, &outer, &earlier_files);
+        let earlier_files = |name: &str| values.by_name.get(name).map(|value| value.line.value.clone());
+        let compose = Reading::by_compose(file, spans, &mut self.expander, &outer, &earlier_files);
         let read = match format {
             Format::Compose => compose.into_lines(),
-            Format::Raw => docker_lines(file, None, loader.inputs.variables),
-            Format::Docker => docker_lines(file, Some(&compose), loader.inputs.variables),
+            Format::Raw => docker_lines(file, spans, None, loader.inputs.variables),
+            Format::Docker => docker_lines(file, spans, Some(&compose), loader.inputs.variables),
             Format::Unspecified => {
-                let read = docker_lines(file, Some(&compose), loader.inputs.variables);
+                let read = docker_lines(file, spans, Some(&compose), loader.inputs.variables);
+                let read = read.map(|lines| compose.remove_quotes(file, lines));
                 if let Ok((lines, _)) = &read {
                     differences
                         .extend(compose.differences(file, lines, &|key| inline_values.contains_key(key)));
@@ -168,7 +239,21 @@ impl Reader<'_> {
         }
         let bytes = lines.iter().map(|line| line.value.len()).sum();
         loader.spend(at_line(1), Size { bytes, ..Size::default() })?;
-        values.extend(lines.into_iter().map(|Line { line, key, value }| (key, (value, at_line(line)))));
+        for line in lines {
+            let at = at_line(line.line);
+            if !line.missing.is_empty() {
+                loader.missing.borrow_mut().entry(at).or_default().extend(line.missing.iter().cloned());
+            }
+            let span =
+                spans.starting_at(line.line).filter(|span| format != Format::Compose || !span.is_quoted);
+            let stray_variables = span.map(|span| span.stray_variables.clone()).unwrap_or_default();
+            values.by_name.insert(line.key.clone(), FileValue { at, line, stray_variables });
+        }
+        for bare in file.statements.iter().filter(|one| matches!(one.value, Written::Inherited)) {
+            if outer(&bare.key).is_none() && !values.by_name.contains_key(&bare.key) {
+                values.gaps.push(Gap::of_bare_name(at_line(bare.line), &bare.key));
+            }
+        }
         Some(())
     }
 }

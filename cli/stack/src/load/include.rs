@@ -165,7 +165,9 @@ impl Loader<'_> {
     fn check_rest(&self, included: &Node) {
         let fields = Fields::new(included, &keys::FILE, &self.findings);
         SECTIONS.into_iter().for_each(|key| fields.accept(key));
-        fields.ignore(FORMAT_KEY, "set it in the stack's own file");
+        for key in [FORMAT_KEY, "x-context"] {
+            fields.ignore(key, "set it in the stack's own file");
+        }
         fields.finish();
     }
 }

@@ -4,12 +4,16 @@ use super::Loader;
 use super::paths::objects;
 use crate::At;
 use crate::merge::pairs_to_map;
+use crate::running::Missing;
 use crate::variables::Lookup;
 use crate::yaml::{Entry, Node, Value};
 
 impl Loader<'_> {
     /// Replaces the variables in all values. Keys stay as they are.
     pub(super) fn expanded(&self, node: Node, variables: Lookup<'_>) -> Node {
+        if let Some(text) = node.as_text().filter(|_| node.is_literal) {
+            self.note_odd_space(node.at, text);
+        }
         let value = self.recording(node.at, || match node.value {
             Value::Text(text) => Value::Text(self.expand(node.at, &text, variables)),
             Value::List(items) => {
@@ -46,13 +50,18 @@ impl Loader<'_> {
             self.findings.error(at, error);
             String::new()
         });
+        let mut missing = Missing::in_text(&mut expander);
         for (name, value) in expander.inserted.iter().skip(first) {
             if value.is_empty() {
                 self.findings.empty_variables.borrow_mut().insert((at, name.clone()));
             }
             if self.incomplete_variables.borrow().contains(name) {
                 self.findings.incomplete_variables.borrow_mut().insert((at, name.clone()));
+                missing.push(Missing::PartOfVariable(name.clone()));
             }
+        }
+        if !missing.is_empty() {
+            self.missing.borrow_mut().entry(at).or_default().extend(missing);
         }
         for name in std::mem::take(&mut expander.unset) {
             self.findings.unset_variables.borrow_mut().insert((at, name));

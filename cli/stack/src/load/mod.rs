@@ -5,14 +5,17 @@
 
 mod env_files;
 mod env_formats;
+mod env_spans;
 mod extends;
+mod gaps;
 mod include;
 mod interpolate;
+mod odd_spaces;
 mod order;
 mod paths;
 mod profiles;
 #[cfg(test)]
-mod tests;
+pub mod tests;
 
 pub use env_formats::read_docker_env;
 
@@ -21,6 +24,7 @@ use crate::inputs::{Inputs, Options, Source, decode};
 use crate::merge::{apply_tags, merge};
 use crate::objects::cluster_name;
 use crate::relations::awaited_services;
+use crate::running::Missing;
 use crate::sections::{Services, read_sections};
 use crate::stack::Stack;
 use crate::substitutions::Substitutions;
@@ -29,7 +33,7 @@ use crate::yaml::{self, Entry, Node, Size, Value};
 use crate::{At, Problem};
 use extends::BaseFiles;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// For all files together. A file or service counts each time that it is included or extended, and an env file for each service.
 const MAX_STACK_VALUES: usize = 1_000_000;
@@ -46,6 +50,10 @@ struct Loader<'i> {
     size: Cell<Size>,
     /// The variables whose values refer to an unset variable, from `options` and from the env files of includes.
     incomplete_variables: RefCell<BTreeSet<String>>,
+    /// What the text at each position lacks.
+    missing: RefCell<BTreeMap<At, BTreeSet<Missing>>>,
+    /// By file and line: the special space that may explain an error there.
+    odd_spaces: RefCell<BTreeMap<(usize, usize), Problem>>,
 }
 
 /// A group of files that share a directory and variables: the stack's own files, or one entry of `include`.
@@ -75,6 +83,8 @@ pub fn read_stack_with(inputs: &Inputs<'_>, options: &Options) -> Result<Stack, 
         substitutions: RefCell::default(),
         size: Cell::default(),
         incomplete_variables: options.incomplete_variables.clone().into(),
+        missing: RefCell::default(),
+        odd_spaces: RefCell::default(),
     };
     let stack = loader.load();
     let sources = loader.sources.take();
@@ -82,7 +92,7 @@ pub fn read_stack_with(inputs: &Inputs<'_>, options: &Options) -> Result<Stack, 
         Some(stack) if !loader.has_errors() => {
             Ok(Stack { notes: loader.report(loader.findings.notes.take()), sources, ..stack })
         }
-        _ => Err((sources, loader.report(loader.findings.errors.take()))),
+        _ => Err((sources, loader.report(loader.with_odd_spaces(loader.findings.errors.take())))),
     }
 }
 
@@ -102,7 +112,10 @@ impl Loader<'_> {
         let inactive = self.remove_inactive(&mut services)?;
         let full_name = |entry: &Entry| cluster_name(&format!("{}_{}", self.inputs.stack, entry.key));
         let inactive_services = inactive.iter().map(full_name).collect();
-        self.read_env_files(&root, &mut services)?;
+        let mut origins = self.read_env_files(&root, &mut services)?;
+        for Entry { key, node, .. } in &services {
+            origins.entry(key.clone()).or_default().gaps.extend(self.gaps(node, &root));
+        }
         let stack = read_sections(
             &root,
             &Services { active: services, inactive, awaited },
@@ -111,7 +124,7 @@ impl Loader<'_> {
             &self.findings,
         );
         let services = order::by_dependencies(stack.services, &self.findings)?;
-        Some(Stack { services, inactive_services, ..stack })
+        Some(Stack { services, inactive_services, origins, ..stack })
     }
 
     fn take_services(&self, root: &mut Node) -> Option<Vec<Entry>> {
@@ -157,7 +170,9 @@ impl Loader<'_> {
 
     /// Returns the documents of a file, with variables replaced, and paths that were relative to `directory` rebased.
     fn parse(&self, source: &Source, directory: &str, variables: Lookup<'_>) -> Vec<Node> {
-        let documents = yaml::read(self.add_source(&source.name), &source.text).unwrap_or_else(|problem| {
+        let file = self.add_source(&source.name);
+        self.find_odd_spaces(file, &source.text);
+        let documents = yaml::read(file, &source.text).unwrap_or_else(|problem| {
             self.findings.error(problem.at, problem.text);
             Vec::new()
         });

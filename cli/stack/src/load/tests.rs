@@ -4,7 +4,7 @@ use crate::{EnvFileFormat, Inputs, Options, Source, Stack, read_stack_with};
 use std::cell::Cell;
 
 /// The first file is the stack file. Also returns how often a file was read.
-fn load_with(files: &[(&str, &str)], options: &Options) -> (Result<Stack, String>, usize) {
+pub fn load_with(files: &[(&str, &str)], options: &Options) -> (Result<Stack, String>, usize) {
     let find = |path: &str| files.iter().find(|(name, _)| *name == path.trim_start_matches("./"));
     let reads = Cell::new(0);
     let inputs = Inputs {
@@ -28,7 +28,7 @@ fn load(files: &[(&str, &str)]) -> Result<Stack, String> {
     load_with(files, &Options::default()).0
 }
 
-fn notes(stack: &Stack) -> Vec<String> {
+pub fn notes(stack: &Stack) -> Vec<String> {
     stack.notes.iter().map(|note| Stack::show(&stack.sources, note)).collect()
 }
 
@@ -78,20 +78,19 @@ fn reference_to_inactive_service_is_rejected() {
 }
 
 #[test]
-fn env_file_keeps_dockers_values_and_notes_each_difference() {
+fn env_file_loses_its_quotes_and_notes_each_other_difference() {
     let text = "services: {web: {image: a, env_file: e, environment: {OWN: 1}}}";
     let lines = "A=\"s3cret\"\nB=s3cret # why\nC=$HOST\nexport D='1'\nE=plain\nE\nOWN='2'\n";
     let stack = load(&[("c.yml", text), ("e", lines)]).unwrap();
-    assert_eq!(env(&stack), ["A=\"s3cret\"", "B=s3cret # why", "C=$HOST", "D=1", "E=plain", "OWN=1"]);
+    assert_eq!(env(&stack), ["A=s3cret", "B=s3cret # why", "C=$HOST", "D=1", "E=plain", "OWN=1"]);
     let found = notes(&stack);
-    assert_eq!(found.len(), 3, "{found:?}");
-    assert_eq!(found[0], "e:1:1: the value of \"A\" is used literally, but Compose would remove the quotes");
+    assert_eq!(found.len(), 2, "{found:?}");
     assert_eq!(
-        found[1],
+        found[0],
         "e:2:1: the value of \"B\" is used literally, but Compose would remove the comment after it"
     );
     assert!(
-        found[2].starts_with(
+        found[1].starts_with(
             "e:3:1: the value of \"C\" is used literally, but Compose would replace the variables"
         )
     );
@@ -113,6 +112,32 @@ fn invalid_env_file_is_rejected_even_if_optional() {
         load(&[("c.yml", text), ("e", "A=1\nmy s3cret\n")]).unwrap_err(),
         "e:2:1: expected NAME=VALUE"
     );
+}
+
+#[test]
+fn no_break_space_is_named_where_it_spoils_the_file() {
+    for keys in [
+        "image:~a\n\n    user: b",
+        "image: a\n    ports:\n      -~80:80",
+        "image~: a",
+        "image: a\n    deploy:~\n      replicas: 1",
+    ] {
+        let error = load(&[("c.yml", &format!("services:\n  web:\n    {keys}\n").replace('~', "\u{a0}"))])
+            .unwrap_err();
+        assert!(error.contains("YAML reads a no-break space"), "{error}");
+    }
+    let text = "services: {web: {image: a, command: [echo,\u{a0}x, 10\u{a0}km, '\u{a0}']}}";
+    let found = notes(&load(&[("c.yml", text)]).unwrap());
+    assert_eq!(
+        found,
+        ["c.yml:1:43: a no-break space (U+00A0) is part of this value; remove it, or quote the value"]
+    );
+}
+
+#[test]
+fn uncloud_secret_reference_gets_a_note() {
+    let stack = load(&[("c.yml", "services: {web: {image: a, environment: ['PW=secret://db']}}")]).unwrap();
+    assert!(notes(&stack)[0].contains("only Uncloud resolves"));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use super::gates::{keep_existing_steps, step_changes};
 use crate::gate_labels::{take_canaries, take_steps};
+use crate::running::{DEFAULTS_LABEL, is_stray_variable};
 use crate::{IMAGE, route_labels};
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{replace, take};
@@ -287,7 +288,10 @@ fn changed_variables(before: &[String], now: &[String]) -> Vec<String> {
     }
     let (before, now) = (by_name(before), by_name(now));
     let names: BTreeSet<&str> = before.keys().chain(now.keys()).copied().collect();
-    names.into_iter().filter(|name| before.get(name) != now.get(name)).map(String::from).collect()
+    let is_stray =
+        |name| !now.contains_key(name) && before.get(name).is_some_and(|line| is_stray_variable(line));
+    let shown = |name| if is_stray(name) { "(a line of a key)" } else { name };
+    names.into_iter().filter(|name| before.get(name) != now.get(name)).map(shown).map(String::from).collect()
 }
 
 /// The spec with its defaults, and without the values that only repeat others.
@@ -295,6 +299,7 @@ pub fn comparable(spec: ServiceSpec) -> ServiceSpec {
     let mut spec = spec.with_defaults();
     spec.name.clear();
     spec.labels.remove(IMAGE);
+    spec.labels.remove(DEFAULTS_LABEL);
     let container = &mut spec.task.container;
     container.secrets.iter_mut().for_each(|secret| secret.id.clear());
     container.configs.iter_mut().for_each(|config| config.id.clear());

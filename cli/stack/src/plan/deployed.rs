@@ -137,7 +137,7 @@ impl DeployedService {
         }
     }
 
-    pub(super) fn stack(&self) -> Option<&str> {
+    pub(crate) fn stack(&self) -> Option<&str> {
         self.spec.labels.get(STACK_LABEL).map(String::as_str)
     }
 }

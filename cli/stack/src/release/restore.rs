@@ -85,6 +85,8 @@ pub fn recorded_stack(release: &RecordedRelease) -> Stack {
         build_names: BTreeMap::new(),
         builds: BTreeMap::new(),
         inactive_services: jobs.into_iter().map(|(name, _)| name.clone()).collect(),
+        origins: BTreeMap::new(),
+        context: None,
         notes: Vec::new(),
         sources: Vec::new(),
         restores: Some(release.number),

@@ -3,7 +3,7 @@
 mod reader;
 
 use crate::problem::At;
-pub use reader::read;
+pub use reader::{read, space_name};
 
 /// For stack files and env files. Secrets and configs have lower limits.
 pub const MAX_FILE_BYTES: usize = 1 << 20;

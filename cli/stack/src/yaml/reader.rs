@@ -36,6 +36,15 @@ fn odd_indents(text: &str) -> BTreeMap<usize, char> {
     text.lines().zip(1..).filter_map(|(line, number)| Some((number, odd(line)?))).collect()
 }
 
+/// For messages about whitespace other than a space.
+pub fn space_name(space: char) -> String {
+    match space {
+        '\t' => "a tab".into(),
+        '\u{a0}' => "a no-break space (U+00A0)".into(),
+        other => format!("the space character U+{:04X}", u32::from(other)),
+    }
+}
+
 struct Reader<'t> {
     file: usize,
     parser: Parser<'t, StrInput<'t>>,
@@ -76,11 +85,7 @@ impl<'t> Reader<'t> {
     }
 
     fn indent_error(&self, line: usize) -> Option<Problem> {
-        let what = match *self.odd_indents.get(&line)? {
-            '\t' => "a tab".into(),
-            '\u{a0}' => "a no-break space (U+00A0)".into(),
-            other => format!("the space character U+{:04X}", u32::from(other)),
-        };
+        let what = space_name(*self.odd_indents.get(&line)?);
         Some(Problem::new(At { file: self.file, line, column: 1 }, format!("{what} cannot indent YAML")))
     }
 

@@ -14,6 +14,7 @@ use crate::verbs::image::{claim, keep_alive};
 use crate::verbs::route::wait::until_planned_routes_work;
 use crate::verbs::stack::cluster::Cluster;
 use crate::verbs::stack::follow::{Display, Follower, Report, Snapshot, announce};
+use crate::verbs::stack::problems::report;
 use std::collections::BTreeSet;
 use swarm_model::RELEASE_RUNS_LEVEL;
 use swarm_proto::v1::{self, ReleaseState, ServicePhase};
@@ -266,9 +267,7 @@ impl Deployment<'_> {
 }
 
 pub fn report_conflicts(stack: &Stack, conflicts: &[Problem]) -> CliError {
-    for conflict in conflicts {
-        print_error(&CliError::from_message(CliError::Failed, &Stack::show(&stack.sources, conflict)));
-    }
+    print_error(&report(CliError::Failed, &stack.sources, conflicts));
     CliError::Reported(exit::FAILED)
 }
 

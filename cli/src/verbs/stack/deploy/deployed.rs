@@ -123,7 +123,7 @@ fn with_network_names(mut spec: ServiceSpec, cluster: &Cluster) -> ServiceSpec {
     spec
 }
 
-fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliError> {
+pub fn services(cluster: &Cluster) -> Result<BTreeMap<String, DeployedService>, CliError> {
     let convert = |(name, service): (&String, &v1::Service)| {
         let spec = with_network_names(spec_of(service)?, cluster);
         let previous = earlier_spec(&service.previous, cluster);
@@ -177,7 +177,7 @@ async fn has_not_come_up(client: &Client, service: &v1::Service) -> Result<bool,
 }
 
 /// Compares configs here. Managers do not reveal the data of secrets, so a manager compares those.
-async fn compare_secrets_and_configs(
+pub async fn compare_secrets_and_configs(
     client: &Client,
     cluster: &Cluster,
     stack: &Stack,

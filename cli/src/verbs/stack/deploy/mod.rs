@@ -9,6 +9,7 @@ mod check;
 mod commit;
 mod data;
 mod deployed;
+mod destination;
 mod drive;
 mod identity_files;
 mod invocation;
@@ -18,12 +19,15 @@ mod record;
 mod requests;
 pub mod rollback;
 mod step_images;
+mod values;
 
 pub use check::check_changes;
 
 use super::cluster::Cluster;
-use super::read::{StackFiles, print_notes};
+use super::problems::notes;
+use super::read::StackFiles;
 use super::scope;
+use crate::args::connection::Selection;
 use crate::args::stack::{DeployArgs, ResolveImage};
 use crate::client::{Client, Target};
 use crate::error::{CliError, exit};
@@ -58,9 +62,15 @@ struct Deploy<'d> {
     files: Shipment,
 }
 
-pub async fn run(target: &Target, args: DeployArgs) -> Result<(), CliError> {
-    let stack_files = StackFiles::open(&args.files, target.is_remote())?;
-    let stack = stack_files.read(&args.stack, build_choice::options(&args))?;
+pub async fn run(selection: &Selection, target: &Target, args: DeployArgs) -> Result<(), CliError> {
+    let mut stack_files = StackFiles::open(&args.files, target.is_remote())?;
+    let mut stack = stack_files.read(&args.stack, build_choice::options(&args))?;
+    let target_of_file = destination::of_file(selection, stack.context.as_deref())?;
+    if let Some(target) = &target_of_file {
+        stack_files.set_remote(target.is_remote());
+        stack = stack_files.read(&args.stack, build_choice::options(&args))?;
+    }
+    let target = target_of_file.as_ref().unwrap_or(target);
     let client = Client::connect(target).await?;
     let invocation = Invocation::begin(&client, &args.stack).await?;
     let prepared =
@@ -82,6 +92,7 @@ impl<'d> Deploy<'d> {
         mut stack: Stack,
     ) -> Result<Self, CliError> {
         let client = invocation.client;
+        destination::announce(invocation, args).await?;
         if args.message.is_some() {
             level::require(client, RELEASES_LEVEL, "`--message`").await?;
         }
@@ -90,7 +101,8 @@ impl<'d> Deploy<'d> {
         if !reasons.is_empty() {
             stack = stack_files.read(&args.stack, BuildOptions { reasons, ..build_choice::options(args) })?;
         }
-        print_notes(&stack);
+        values::keep_quotes(&args.stack, &cluster, &mut stack)?;
+        notes(&stack).for_each(|note| invocation.say_once(&note));
         build_choice::warn_about_unused_flags(&stack, args);
         check_scope(client, &args.stack, &stack, &cluster).await?;
         let files =
@@ -106,6 +118,7 @@ impl<'d> Deploy<'d> {
         expand_short_images(client, &mut stack).await?;
         let logins = if args.with_registry_auth { read_logins(&stack)? } else { ServiceLogins::new() };
         keep_current_images(&mut stack, &cluster)?;
+        values::check_unset(client, args, &cluster, &mut stack).await?;
         let has_builds = !stack.builds.is_empty();
         if has_builds || stack.services.iter().any(|service| ImageRef::is_meant_by(&service.image)) {
             level::require(client, IMAGES_LEVEL, "deploying images without a registry").await?;

@@ -10,7 +10,7 @@ use crate::error::CliError;
 use crate::stdio::say;
 use crate::verbs::service::spec_of;
 use crate::verbs::stack::cluster::Cluster;
-use crate::verbs::stack::read::report;
+use crate::verbs::stack::problems::report;
 use node_paths::NodePaths;
 use std::io::ErrorKind;
 use swarm_model::PROJECT_FILES_LEVEL;

@@ -1,0 +1,107 @@
+//! Finds the settings of a service that use an unset variable.
+
+use super::Loader;
+use crate::merge::pairs_to_map;
+use crate::running::{Gap, Missing, Setting};
+use crate::yaml::{Entry, Node, Value};
+
+impl Loader<'_> {
+    /// `root` has the volumes, networks, secrets and configs that the service may use.
+    pub(super) fn gaps(&self, service: &Node, root: &Node) -> Vec<Gap> {
+        let mut gaps = Vec::new();
+        for Entry { key, node, .. } in entries(service) {
+            match key.as_str() {
+                "environment" => {
+                    gaps.extend(bare_names(node).map(|entry| Gap::of_bare_name(entry.at, entry.key.trim())));
+                    self.add_for_pairs(node, Setting::Variable, &mut gaps);
+                }
+                "labels" => self.add_for_pairs(node, Setting::ContainerLabel, &mut gaps),
+                "deploy" => self.add_for_deploy(node, &mut gaps),
+                "pre_start" => self.add_for_steps(node, &mut gaps),
+                "volumes" | "networks" | "secrets" | "configs" => {
+                    self.add_for_objects(key, node, root, &mut gaps)
+                }
+                // The cluster does not know the inputs of a build, and extensions have no effect.
+                "build" => {}
+                _ if key.starts_with("x-") && key != "x-ports" => {}
+                _ => self.add(node, &Setting::Key(key.clone()), &mut gaps),
+            }
+        }
+        gaps
+    }
+
+    fn add_for_deploy(&self, deploy: &Node, gaps: &mut Vec<Gap>) {
+        for Entry { key, node, .. } in entries(deploy) {
+            match key.as_str() {
+                "labels" => self.add_for_pairs(node, Setting::ServiceLabel, gaps),
+                _ => self.add(node, &Setting::Key(key.clone()), gaps),
+            }
+        }
+    }
+
+    fn add_for_steps(&self, steps: &Node, gaps: &mut Vec<Gap>) {
+        let setting = Setting::Key("pre_start".into());
+        self.add(steps, &setting, gaps);
+        for entry in steps.items().iter().filter_map(|step| step.get("environment")).flat_map(bare_names) {
+            gaps.push(Gap {
+                at: entry.at,
+                missing: Missing::Variable(entry.key.clone()),
+                setting: setting.clone(),
+            });
+        }
+    }
+
+    /// Also covers the top-level definitions that `uses` names.
+    fn add_for_objects(&self, section: &str, uses: &Node, root: &Node, gaps: &mut Vec<Gap>) {
+        let setting = Setting::Key(section.into());
+        self.add(uses, &setting, gaps);
+        let definitions = root.get(section).map(entries).unwrap_or_default();
+        let names = uses
+            .items()
+            .iter()
+            .filter_map(|item| item.get("source").unwrap_or(item).as_text()?.split(':').next());
+        for name in names.chain(entries(uses).iter().map(|entry| entry.key.as_str())) {
+            let Some(definition) = definitions.iter().find(|entry| entry.key == name) else { continue };
+            self.add(&definition.node, &setting, gaps);
+            if matches!(section, "secrets" | "configs") {
+                self.add(&definition.node, &Setting::Data(definition.at), gaps);
+            }
+        }
+    }
+
+    fn add_for_pairs(&self, pairs: &Node, setting: fn(String) -> Setting, gaps: &mut Vec<Gap>) {
+        let mut pairs = pairs.clone();
+        pairs_to_map(&mut pairs);
+        for Entry { key, node, .. } in entries(&pairs) {
+            self.add(node, &setting(key.clone()), gaps);
+        }
+    }
+
+    /// Adds the gaps in all texts of `node`.
+    fn add(&self, node: &Node, setting: &Setting, gaps: &mut Vec<Gap>) {
+        match &node.value {
+            Value::List(items) => items.iter().for_each(|item| self.add(item, setting, gaps)),
+            Value::Map(entries) => entries.iter().for_each(|entry| self.add(&entry.node, setting, gaps)),
+            Value::Text(_) | Value::Null => {
+                let gap = |missing: &Missing| Gap {
+                    at: node.at,
+                    missing: missing.clone(),
+                    setting: setting.clone(),
+                };
+                gaps.extend(self.missing.borrow().get(&node.at).into_iter().flatten().map(gap));
+            }
+        }
+    }
+}
+
+fn entries(node: &Node) -> &[Entry] {
+    match &node.value {
+        Value::Map(entries) => entries,
+        _ => &[],
+    }
+}
+
+/// The names in `environment` for which no variable had a value.
+fn bare_names(environment: &Node) -> impl Iterator<Item = &Entry> {
+    entries(environment).iter().filter(|entry| entry.node.value == Value::Null)
+}

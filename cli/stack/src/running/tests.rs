@@ -1,0 +1,149 @@
+use super::*;
+use crate::load::tests::{load_with, notes};
+use crate::plan::{Change, Comparison, Deployed, DeployedSecretOrConfig, DeployedService, spec_changes};
+use crate::{EnvFileFormat, Options, Stack, read_docker_env};
+
+const WEB: &str = "services: {web: {image: a, env_file: e}}";
+const KEY: &str = "KEY=\"first\nsecond line\nthird==\"\n";
+
+fn read(files: &[(&str, &str)]) -> Stack {
+    load_with(files, &Options::default()).0.unwrap()
+}
+
+fn cluster_with(mut stack: Stack) -> Deployed {
+    record_defaults(&mut stack);
+    let service = |spec| DeployedService { spec, ..DeployedService::default() };
+    let services = stack.services.into_iter().map(|one| (one.name, service(one.spec))).collect();
+    Deployed { services, ..Deployed::default() }
+}
+
+/// A cluster in which `web` has these variables.
+fn running(env: &[&str]) -> Deployed {
+    let mut stack = read(&[("c.yml", WEB), ("e", "")]);
+    stack.services[0].spec.task.container.env = env.iter().map(ToString::to_string).collect();
+    cluster_with(stack)
+}
+
+fn deployed_env(text: &str, lines: &str, deployed: &Deployed) -> Vec<String> {
+    let mut stack = read(&[("c.yml", text), ("e", lines)]);
+    keep_running_values("shop", &mut stack, deployed).unwrap();
+    assert!(!notes(&stack).concat().contains("third"));
+    stack.services.remove(0).spec.task.container.env
+}
+
+#[test]
+fn quotes_stay_only_in_a_stack_that_runs_with_them() {
+    let cases: [(&str, &[&str], &[&str]); 9] = [
+        ("A='a$b' # c\nB=\"$HOST\"", &[], &["A=a$b", "B=db"]),
+        ("J=\"{\"k\":1}\"\nA='x'", &[], &["A=x", "J=\"{\"k\":1}\""]),
+        ("A='\"y\"'\nB='1'", &["A=\"x\""], &["A=\"y\"", "B=1"]),
+        ("A='x'\nB='1'", &["A='x'"], &["A='x'", "B='1'"]),
+        ("A='new'", &["A='old'"], &["A='new'"]),
+        ("A='x'\nB='1'", &["A='x'", "B=1"], &["A='x'", "B=1"]),
+        (KEY, &[], &["KEY=first\nsecond line\nthird=="]),
+        (KEY, &["KEY=\"first", "third==\""], &["KEY=\"first", "third==\""]),
+        ("export K='a\nthird=='", &[], &["K=a\nthird=="]),
+    ];
+    for (lines, before, expected) in cases {
+        assert_eq!(deployed_env(WEB, lines, &running(before)), expected, "{lines}");
+        assert_eq!(deployed_env(WEB, lines, &running(expected)), expected, "second deploy of {lines}");
+    }
+    let with_quotes = running(&["A='x'"]);
+    assert_eq!(deployed_env(&WEB.replace("web", "renamed"), "A='x'", &with_quotes), ["A='x'"]);
+    assert_eq!(deployed_env(&format!("x-env-file-format: compose\n{WEB}"), "A='x'", &with_quotes), ["A=x"]);
+    assert_eq!(
+        deployed_env(&format!("x-env-file-format: docker\n{WEB}"), "A='x'", &running(&["A=x"])),
+        ["A='x'"]
+    );
+}
+
+#[test]
+fn line_of_a_key_is_no_variable_and_is_not_printed() {
+    let wrapped = format!("KEY={0}\n{0}\nthird1==\n", "aB".repeat(32));
+    for (lines, format) in
+        [(KEY, Some(EnvFileFormat::Docker)), (&wrapped, None), (&wrapped, Some(EnvFileFormat::Compose))]
+    {
+        let options = Options { env_file_format: format, ..Options::default() };
+        let mut stack = load_with(&[("c.yml", WEB), ("e", lines)], &options).0.unwrap();
+        let errors = keep_running_values("shop", &mut stack, &Deployed::default()).unwrap_err();
+        assert!(errors[0].text.starts_with(&cut_value("KEY")) && stack.notes.is_empty(), "{errors:?}");
+        assert_eq!(stack.services[0].spec.task.container.env.len(), 1);
+        assert!(
+            read_docker_env(lines.as_bytes(), &|_| None).unwrap_err().text.starts_with(&cut_value("KEY"))
+        );
+    }
+    let before = &running(&["third==\""]).services["shop_web"].spec;
+    let changes = spec_changes(before, &running(&[]).services["shop_web"].spec);
+    assert_eq!(changes, [Change::Environment(vec!["(a line of a key)".into()])]);
+}
+
+/// The service is in an included file, whose `.env` is missing if `dot_env` is `None`.
+fn included(keys: &str, dot_env: Option<&str>) -> Stack {
+    let part = format!(
+        "services: {{web: {{{keys}}}}}\nvolumes: {{v: {{name: '${{X:-v}}'}}}}\nsecrets: {{s: {{content: 'pw=$X'}}}}"
+    );
+    let mut files = vec![("c.yml", "include: [p.yml]"), ("p.yml", &part), ("base", "X=0")];
+    files.extend(dot_env.map(|text| (".env", text)));
+    read(&files)
+}
+
+fn lost(stack: &Stack, deployed: &Deployed) -> Vec<String> {
+    lost_values("shop", stack, deployed, &[]).into_iter().map(|one| one.problem.text).collect()
+}
+
+#[test]
+fn missing_dot_env_loses_no_running_value() {
+    for (keys, setting) in [
+        ("image: a, environment: {URL: 'pg://u:${X}@db'}", "\"URL\""),
+        ("image: a, environment: ['A=${X:-dev}']", "\"A\""),
+        ("image: a, environment: [X]", "\"X\""),
+        ("image: a, env_file: [base, {path: .env, required: false}]", "\"X\""),
+        ("image: a, command: 'run ${X:+--safe}'", "`command`"),
+        ("image: a, labels: ['a=$X']", "label \"a\""),
+        ("image: a, deploy: {labels: {a: $X}}", "label \"a\""),
+        ("image: a, deploy: {replicas: '${X:-1}'}", "`replicas`"),
+        ("image: 'a:${X:-latest}'", "`image`"),
+        ("image: a, ports: ['${X:-80}:80']", "`ports`"),
+        ("image: a, volumes: ['v:/data']", "`volumes`"),
+        ("image: a, extra_hosts: ['db=10.0.0.${X:-1}']", "`extra_hosts`"),
+        ("image: a, x-ports: ['a${X}.test:80']", "`x-ports`"),
+        ("image: a, pre_start: [{command: a, environment: [X]}]", "`pre_start`"),
+    ] {
+        let deployed = cluster_with(included(keys, Some("X=77")));
+        let stack = included(keys, None);
+        let found = lost(&stack, &deployed);
+        assert!(
+            matches!(&found[..], [text] if text.contains(setting) && !text.contains("77")),
+            "{keys}: {found:?}"
+        );
+        assert!(lost_values("shop", &stack, &deployed, &["X".into(), ".env".into()]).is_empty(), "{keys}");
+        assert!(lost(&included(keys, Some("X=")), &deployed).is_empty(), "{keys}");
+        let mut unlabeled = cluster_with(stack.clone());
+        unlabeled.services.values_mut().for_each(|known| drop(known.spec.labels.remove(DEFAULTS_LABEL)));
+        assert!(lost(&stack, &unlabeled).is_empty(), "{keys}");
+    }
+}
+
+#[test]
+fn unset_variable_in_an_env_file_or_secret_is_found() {
+    for lines in ["A", "A=\"x${PW}\""] {
+        assert_eq!(lost(&read(&[("c.yml", WEB), ("e", lines)]), &running(&["A=x1"])).len(), 1, "{lines}");
+    }
+    let stack = included("image: a, secrets: [s]", None);
+    let mut deployed = cluster_with(stack.clone());
+    for (data, count) in [(Comparison::Same, 0), (Comparison::Different, 1)] {
+        let file = DeployedSecretOrConfig { data, ..DeployedSecretOrConfig::default() };
+        deployed.files.insert((stack.files[0].kind, stack.files[0].name.clone()), file);
+        assert_eq!(lost(&stack, &deployed).len(), count);
+    }
+}
+
+#[test]
+fn edited_default_and_new_variable_lose_nothing() {
+    let optional = "image: a, env_file: [{path: .env, required: false}], environment: [A=1]";
+    assert_eq!(lost(&included(optional, None), &running(&["A=0"])), [""; 0]);
+    let old = included("image: 'a:${X:-1}'", None);
+    let deployed = cluster_with(old.clone());
+    assert_eq!(spec_changes(&old.services[0].spec, &deployed.services["shop_web"].spec), []);
+    assert_eq!(lost(&included("image: 'a:${X:-2}', environment: [A=$Y, Z]", None), &deployed), [""; 0]);
+}

@@ -1,0 +1,243 @@
+//! Finds the running values that a deploy would lose because a variable is not set, as on a machine without `.env`.
+//!
+//! A setting that uses an unset variable must not change. That alone would also reject an edit from `${TAG:-1}` to `${TAG:-2}`, so a label
+//! of the service lists what it was last deployed without. The label is never a reason for an update, and a service without it is protected.
+
+use super::{is_stray_variable, variables};
+use crate::plan::{Change, Comparison, Deployed, DeployedService, spec_changes};
+use crate::variables::Expander;
+use crate::{At, ImageSource, Problem, Stack, StackService};
+use std::collections::{BTreeMap, BTreeSet};
+use swarm_spec::ServiceSpec;
+
+/// A JSON list of names. Older managers reject a deployer's unknown labels that begin with `swarm.`.
+pub const DEFAULTS_LABEL: &str = "swarmd.defaults";
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Missing {
+    Variable(String),
+    VariableWithDefault(String),
+    /// This variable is set, but its value in an env file refers to an unset one.
+    PartOfVariable(String),
+    /// The path of an `env_file` with `required: false`.
+    EnvFile(String),
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum Setting {
+    Variable(String),
+    /// Any variable except those that `environment` sets.
+    OtherVariables {
+        own: BTreeSet<String>,
+    },
+    ContainerLabel(String),
+    ServiceLabel(String),
+    /// The data of the secret or config that is defined at this position.
+    Data(At),
+    /// Any other key of the service or of its `deploy`.
+    Key(String),
+}
+
+/// A setting that lacks one of its inputs.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Gap {
+    pub at: At,
+    pub missing: Missing,
+    pub setting: Setting,
+}
+
+pub struct LostValue {
+    /// Of the variable or file that is missing.
+    pub name: String,
+    pub problem: Problem,
+}
+
+impl Gap {
+    /// For a name without a value in `environment` or an `env_file`.
+    pub(crate) fn of_bare_name(at: At, name: &str) -> Self {
+        Self { at, missing: Missing::Variable(name.into()), setting: Setting::Variable(name.into()) }
+    }
+}
+
+impl Missing {
+    /// What the text that was expanded last lacks. The caller must take `expander.unset` afterward.
+    pub(crate) fn in_text(expander: &mut Expander) -> Vec<Self> {
+        let defaulted = std::mem::take(&mut expander.defaulted).into_iter().map(Self::VariableWithDefault);
+        expander.unset.iter().cloned().map(Self::Variable).chain(defaulted).collect()
+    }
+
+    fn name(&self) -> &str {
+        let (Self::Variable(name)
+        | Self::VariableWithDefault(name)
+        | Self::PartOfVariable(name)
+        | Self::EnvFile(name)) = self;
+        name
+    }
+
+    /// A plain `$NAME` is not recorded, because it may be the end of a password that has a dollar sign.
+    fn recorded_name(&self) -> Option<&str> {
+        (!matches!(self, Self::Variable(_))).then(|| self.name())
+    }
+
+    fn describe(&self) -> String {
+        match self {
+            Self::Variable(name) => format!("variable \"{name}\" is not set"),
+            Self::VariableWithDefault(name) => {
+                format!("variable \"{name}\" is not set and falls back to its default")
+            }
+            Self::PartOfVariable(name) => format!("variable \"{name}\" refers to an unset variable"),
+            Self::EnvFile(path) => format!("env file \"{path}\" is missing"),
+        }
+    }
+}
+
+/// Sets [`DEFAULTS_LABEL`] on the services that need it.
+pub fn record_defaults(stack: &mut Stack) {
+    for service in &mut stack.services {
+        let gaps = stack.origins.get(&service.key).into_iter().flat_map(|origins| &origins.gaps);
+        let names: BTreeSet<&str> = gaps.filter_map(|gap| gap.missing.recorded_name()).collect();
+        if !names.is_empty() {
+            service
+                .spec
+                .labels
+                .insert(DEFAULTS_LABEL.into(), serde_json::Value::from_iter(names).to_string());
+        }
+    }
+}
+
+/// Returns the first loss for each missing variable or file, except for the `allowed` names.
+pub fn lost_values(name: &str, stack: &Stack, deployed: &Deployed, allowed: &[String]) -> Vec<LostValue> {
+    let is_allowed =
+        |name: &str| allowed.iter().any(|one| one.trim_start_matches("./") == name.trim_start_matches("./"));
+    let mut lost = BTreeMap::new();
+    for service in &stack.services {
+        let known = deployed.services.get(&service.name).filter(|known| known.stack() == Some(name));
+        let origins = stack.origins.get(&service.key).filter(|origins| !origins.gaps.is_empty());
+        let Some((known, origins)) = known.zip(origins) else { continue };
+        let recorded = recorded_defaults(&known.spec);
+        let update = Update::new(stack, deployed, service, known);
+        for Gap { at, missing, setting } in &origins.gaps {
+            let was_missing = missing.recorded_name().is_some_and(|name| recorded.contains(name));
+            if !was_missing
+                && !is_allowed(missing.name())
+                && let Some(what) = update.changed(setting)
+            {
+                let text = format!(
+                    "{}, which would change {what} of service \"{}\"",
+                    missing.describe(),
+                    service.name
+                );
+                lost.entry(missing.name()).or_insert(Problem::new(*at, text));
+            }
+        }
+    }
+    let mut lost =
+        Vec::from_iter(lost.into_iter().map(|(name, problem)| LostValue { name: name.into(), problem }));
+    lost.sort_by_key(|one| one.problem.at);
+    lost
+}
+
+fn recorded_defaults(spec: &ServiceSpec) -> BTreeSet<String> {
+    spec.labels.get(DEFAULTS_LABEL).and_then(|list| serde_json::from_str(list).ok()).unwrap_or_default()
+}
+
+/// A running service, and what the files would make of it.
+struct Update<'u> {
+    stack: &'u Stack,
+    deployed: &'u Deployed,
+    running: &'u ServiceSpec,
+    wanted: &'u ServiceSpec,
+    changes: Vec<Change>,
+    /// The variables whose values are not empty, and would be replaced or removed.
+    changed_variables: BTreeSet<&'u str>,
+}
+
+impl<'u> Update<'u> {
+    fn new(
+        stack: &'u Stack,
+        deployed: &'u Deployed,
+        service: &'u StackService,
+        known: &'u DeployedService,
+    ) -> Self {
+        let mut changes = spec_changes(&known.spec, &service.spec);
+        // A built image is not known yet.
+        changes
+            .retain(|change| service.source == ImageSource::Named || !matches!(change, Change::Image { .. }));
+        let wanted = variables(&service.spec);
+        let mut changed = variables(&known.spec);
+        changed.retain(|name, value| {
+            !value.is_empty()
+                && !is_stray_variable(&format!("{name}={value}"))
+                && wanted.get(name) != Some(value)
+        });
+        let changed_variables = changed.into_keys().collect();
+        Self { stack, deployed, running: &known.spec, wanted: &service.spec, changes, changed_variables }
+    }
+
+    /// Names the setting if it would lose its running value.
+    fn changed(&self, setting: &Setting) -> Option<String> {
+        let Self { running, wanted, .. } = self;
+        match setting {
+            Setting::Variable(name) => {
+                self.changed_variables.contains(name.as_str()).then(|| format!("the value of \"{name}\""))
+            }
+            Setting::OtherVariables { own } => self
+                .changed_variables
+                .iter()
+                .find(|name| !own.contains(**name))
+                .map(|name| format!("the value of \"{name}\"")),
+            Setting::ContainerLabel(name) => {
+                changed_label(name, &running.task.container.labels, &wanted.task.container.labels)
+            }
+            Setting::ServiceLabel(name) => changed_label(name, &running.labels, &wanted.labels),
+            Setting::Data(at) => {
+                let file = self.stack.files.iter().find(|file| file.at == *at)?;
+                let known = self.deployed.files.get(&(file.kind, file.name.clone()))?;
+                (known.data == Comparison::Different).then(|| format!("{} \"{}\"", file.kind, file.name))
+            }
+            Setting::Key(key) => {
+                self.changes.iter().any(|change| is_change_of(key, change)).then(|| format!("`{key}`"))
+            }
+        }
+    }
+}
+
+fn changed_label(
+    name: &str,
+    running: &BTreeMap<String, String>,
+    wanted: &BTreeMap<String, String>,
+) -> Option<String> {
+    let value = running.get(name).filter(|value| !value.is_empty())?;
+    (wanted.get(name) != Some(value)).then(|| format!("label \"{name}\""))
+}
+
+/// True if an edit of this key of a service can cause the change.
+fn is_change_of(key: &str, change: &Change) -> bool {
+    use Change::{
+        BindSource, Canaries, HookStepChanged, Image, LoginRemoved, ProjectFiles, Replicas, RouteChanged,
+        RouteRemoved,
+    };
+    match (key, change) {
+        ("image", _) => matches!(change, Image { .. }),
+        ("replicas" | "scale", _) => matches!(change, Replicas { .. }),
+        ("x-ports", _) => matches!(change, RouteRemoved(_) | RouteChanged { .. } | LoginRemoved(_)),
+        ("pre_start", _) => matches!(change, HookStepChanged { .. }),
+        ("volumes", BindSource { .. } | ProjectFiles(_)) | ("update_config", Canaries { .. }) => true,
+        (_, Change::Setting(name)) => *name == setting_name(key),
+        _ => false,
+    }
+}
+
+/// The name under which [`Change::Setting`] reports a key.
+fn setting_name(key: &str) -> &str {
+    match key {
+        "cpus" | "mem_limit" | "mem_reservation" | "pids_limit" => "resources",
+        "container_name" | "links" | "network_mode" => "networks",
+        "restart" => "restart_policy",
+        "tmpfs" | "shm_size" => "volumes",
+        "cap_add" | "cap_drop" | "devices" | "dns" | "dns_opt" | "dns_search" | "extra_hosts" | "gpus"
+        | "group_add" | "init" | "oom_score_adj" | "privileged" | "read_only" | "security_opt"
+        | "stdin_open" | "stop_signal" | "sysctls" | "tty" | "ulimits" => "other container settings",
+        _ => key,
+    }
+}
