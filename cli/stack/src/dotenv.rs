@@ -51,6 +51,11 @@ pub fn read_env(
     Ok(notes)
 }
 
+/// True if `NAME=VALUE` is probably the last line of a key: its value is only Base64 padding or a closing quote.
+pub fn is_stray_variable(entry: &str) -> bool {
+    entry.split_once('=').is_some_and(|(_, value)| matches!(value, "=" | "\"" | "'" | "=\"" | "='"))
+}
+
 pub struct EnvFile {
     pub text: String,
     /// False if `text` has U+FFFD in place of invalid bytes. They are harmless in comments.

@@ -36,6 +36,7 @@ mod mounts;
 mod network_drivers;
 mod networks;
 mod objects;
+mod origins;
 pub mod plan;
 mod ports;
 mod problem;

@@ -4,8 +4,8 @@ use crate::At;
 use crate::build::{Build, ImageSource, OptionalBuild};
 use crate::client_path::ClientPath;
 use crate::gate_labels::{replace_step_images, step_images};
+use crate::origins::Origins;
 use crate::problem::Problem;
-use crate::running::Origins;
 use std::collections::BTreeMap;
 use swarm_model::{BACKUP_LABEL_PREFIX, CANARY_LABEL, NetworkSpec, PRE_START_LABEL, SecretOrConfigKind};
 use swarm_spec::{MountType, ServiceSpec, image};
@@ -79,6 +79,10 @@ pub enum Condition {
 
 /// The label with the image as written in the file. The service itself may name a digest.
 pub const IMAGE: &str = "com.docker.stack.image";
+
+/// The label with the variables and optional env files that were missing, as a JSON list.
+/// Older managers reject a deployer's unknown labels that begin with `swarm.`.
+pub const DEFAULTS_LABEL: &str = "swarmd.defaults";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Stack {

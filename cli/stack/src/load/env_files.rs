@@ -13,7 +13,7 @@ use crate::fields::{Fields, text};
 use crate::inputs::EnvFileFormat;
 use crate::keys;
 use crate::merge::{merge, pairs_to_map};
-use crate::running::{EnvValue, Gap, Missing, Origins, Setting, USE_COMPOSE, cut_value};
+use crate::origins::{EnvValue, Gap, Missing, Origins, Setting, USE_COMPOSE, cut_value};
 use crate::variables::Expander;
 use crate::yaml::{Entry, Node, Size, Value};
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 
 use super::env_spans::Spans;
 use crate::dotenv::{EnvFile, EnvProblem, Statement, Written};
-use crate::running::{Missing, USE_COMPOSE, cut_value};
+use crate::origins::{Missing, USE_COMPOSE, cut_value};
 use crate::variables::{Expander, Lookup};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,7 +2,7 @@
 
 use super::Loader;
 use crate::merge::pairs_to_map;
-use crate::running::{Gap, Missing, Setting};
+use crate::origins::{Gap, Missing, Setting};
 use crate::yaml::{Entry, Node, Value};
 
 impl Loader<'_> {

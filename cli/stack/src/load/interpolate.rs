@@ -4,7 +4,7 @@ use super::Loader;
 use super::paths::objects;
 use crate::At;
 use crate::merge::pairs_to_map;
-use crate::running::Missing;
+use crate::origins::Missing;
 use crate::variables::Lookup;
 use crate::yaml::{Entry, Node, Value};
 

@@ -1,8 +1,9 @@
 //! Compares two specs of a service.
 
 use super::gates::{keep_existing_steps, step_changes};
+use crate::dotenv::is_stray_variable;
 use crate::gate_labels::{take_canaries, take_steps};
-use crate::running::{DEFAULTS_LABEL, is_stray_variable};
+use crate::stack::DEFAULTS_LABEL;
 use crate::{IMAGE, route_labels};
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{replace, take};

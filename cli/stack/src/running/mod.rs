@@ -6,18 +6,11 @@ mod quotes;
 mod tests;
 mod unset;
 
-pub use quotes::{EnvValue, USE_COMPOSE, cut_value, is_stray_variable, keep_running_values};
-pub use unset::{DEFAULTS_LABEL, Gap, LostValue, Missing, Setting, lost_values, record_defaults};
+pub use quotes::keep_running_values;
+pub use unset::{LostValue, lost_values, record_defaults};
 
 use std::collections::BTreeMap;
 use swarm_spec::ServiceSpec;
-
-/// What the spec of a service does not tell about its values.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct Origins {
-    pub env_values: Vec<EnvValue>,
-    pub gaps: Vec<Gap>,
-}
 
 /// The variables that have a value.
 fn variables(spec: &ServiceSpec) -> BTreeMap<&str, &str> {

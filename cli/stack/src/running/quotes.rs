@@ -3,29 +3,12 @@
 //! The running values show how the stack was read, so no record is needed, and it does not matter which client deployed it.
 
 use super::variables;
+use crate::origins::{EnvValue, USE_COMPOSE, cut_value};
 use crate::plan::Deployed;
 use crate::{At, Problem, Stack};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub const USE_COMPOSE: &str =
-    "add `x-env-file-format: compose` to the stack file, or use `--env-file-format compose`";
-
 type Variables<'v> = BTreeMap<&'v str, &'v str>;
-
-/// A value of an `env_file` that is in quotes or has several lines.
-#[derive(Debug, Clone, PartialEq)]
-pub struct EnvValue {
-    pub at: At,
-    pub key: String,
-    /// As a new stack gets it.
-    pub value: String,
-    /// As Docker's client reads it. `None` if that is the same, or if a format was chosen.
-    pub literal: Option<String>,
-    /// `value` is only the first of several lines.
-    pub is_cut: bool,
-    /// What Docker's client makes of the other lines, as `NAME=VALUE`.
-    pub stray_variables: Vec<String>,
-}
 
 impl EnvValue {
     /// True if the variable runs with the opening quote, even if the file has another value by now.
@@ -35,20 +18,24 @@ impl EnvValue {
         pair.is_some_and(|(literal, running)| *running != self.value && quote(running) == quote(literal))
     }
 
+    fn kept_note(&self) -> String {
+        let key = &self.key;
+        if self.is_cut || self.value.contains('\n') {
+            format!(
+                "the value of \"{key}\" is meant to have several lines, but stays one line, as in the running stack"
+            )
+        } else {
+            format!(
+                "the value of \"{key}\" keeps its quotes, as in the running stack, but Compose would remove them"
+            )
+        }
+    }
+
     /// A value that is new or has changed follows the rest of the stack, because services share passwords.
     fn kept_literal(&self, running: Option<&str>, stack_has_quotes: bool) -> Option<&str> {
         let follows_stack = stack_has_quotes && running != Some(&self.value) && !self.value.contains('\n');
         self.literal.as_deref().filter(|literal| running == Some(literal) || follows_stack)
     }
-}
-
-pub fn cut_value(key: &str) -> String {
-    format!("the value of \"{key}\" has several lines, but only the first would be read")
-}
-
-/// True if `NAME=VALUE` is probably the last line of a key: its value is only Base64 padding or a closing quote.
-pub fn is_stray_variable(entry: &str) -> bool {
-    entry.split_once('=').is_some_and(|(_, value)| matches!(value, "=" | "\"" | "'" | "=\"" | "='"))
 }
 
 /// Adds a note for each value that keeps its quotes. The errors are the values that would be cut, unless they already run that way.
@@ -70,9 +57,9 @@ pub fn keep_running_values(name: &str, stack: &mut Stack, deployed: &Deployed) -
                 env.remove(&format!("{key}={value}"));
                 env.insert(format!("{key}={literal}"));
                 origins.gaps.retain(|gap| gap.at != *at);
-                kept.insert(*at, format!("the value of \"{key}\" is used literally, as in the running stack, but Compose would remove the quotes"));
+                kept.insert(*at, one.kept_note());
             } else if one.is_cut && current(key) == Some(value) {
-                kept.insert(*at, format!("the value of \"{key}\" has several lines, but only the first is used, as in the running stack"));
+                kept.insert(*at, one.kept_note());
             } else if one.is_cut {
                 let help = "put it in quotes, without `format: raw` or the `docker` format, or move it to `environment`";
                 errors.insert(Problem::new(*at, format!("{}; {help}", cut_value(key))));

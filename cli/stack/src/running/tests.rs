@@ -1,6 +1,8 @@
 use super::*;
 use crate::load::tests::{load_with, notes};
+use crate::origins::cut_value;
 use crate::plan::{Change, Comparison, Deployed, DeployedSecretOrConfig, DeployedService, spec_changes};
+use crate::stack::DEFAULTS_LABEL;
 use crate::{EnvFileFormat, Options, Stack, read_docker_env};
 
 const WEB: &str = "services: {web: {image: a, env_file: e}}";

@@ -3,48 +3,14 @@
 //! A setting that uses an unset variable must not change. That alone would also reject an edit from `${TAG:-1}` to `${TAG:-2}`, so a label
 //! of the service lists what it was last deployed without. The label is never a reason for an update, and a service without it is protected.
 
-use super::{is_stray_variable, variables};
+use super::variables;
+use crate::dotenv::is_stray_variable;
+use crate::origins::{Gap, Missing, Setting};
 use crate::plan::{Change, Comparison, Deployed, DeployedService, spec_changes};
-use crate::variables::Expander;
-use crate::{At, ImageSource, Problem, Stack, StackService};
+use crate::stack::DEFAULTS_LABEL;
+use crate::{ImageSource, Problem, Stack, StackService};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_spec::ServiceSpec;
-
-/// A JSON list of names. Older managers reject a deployer's unknown labels that begin with `swarm.`.
-pub const DEFAULTS_LABEL: &str = "swarmd.defaults";
-
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Missing {
-    Variable(String),
-    VariableWithDefault(String),
-    /// This variable is set, but its value in an env file refers to an unset one.
-    PartOfVariable(String),
-    /// The path of an `env_file` with `required: false`.
-    EnvFile(String),
-}
-
-#[derive(Debug, Clone, PartialEq)]
-pub enum Setting {
-    Variable(String),
-    /// Any variable except those that `environment` sets.
-    OtherVariables {
-        own: BTreeSet<String>,
-    },
-    ContainerLabel(String),
-    ServiceLabel(String),
-    /// The data of the secret or config that is defined at this position.
-    Data(At),
-    /// Any other key of the service or of its `deploy`.
-    Key(String),
-}
-
-/// A setting that lacks one of its inputs.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Gap {
-    pub at: At,
-    pub missing: Missing,
-    pub setting: Setting,
-}
 
 pub struct LostValue {
     /// Of the variable or file that is missing.
@@ -52,20 +18,7 @@ pub struct LostValue {
     pub problem: Problem,
 }
 
-impl Gap {
-    /// For a name without a value in `environment` or an `env_file`.
-    pub(crate) fn of_bare_name(at: At, name: &str) -> Self {
-        Self { at, missing: Missing::Variable(name.into()), setting: Setting::Variable(name.into()) }
-    }
-}
-
 impl Missing {
-    /// What the text that was expanded last lacks. The caller must take `expander.unset` afterward.
-    pub(crate) fn in_text(expander: &mut Expander) -> Vec<Self> {
-        let defaulted = std::mem::take(&mut expander.defaulted).into_iter().map(Self::VariableWithDefault);
-        expander.unset.iter().cloned().map(Self::Variable).chain(defaulted).collect()
-    }
-
     fn name(&self) -> &str {
         let (Self::Variable(name)
         | Self::VariableWithDefault(name)

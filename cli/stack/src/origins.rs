@@ -1,0 +1,82 @@
+//! Where the values of a service come from, and what they lack. `load/` collects this, and `running/` compares it with the cluster.
+
+use crate::At;
+use crate::variables::Expander;
+use std::collections::BTreeSet;
+
+pub const USE_COMPOSE: &str =
+    "add `x-env-file-format: compose` to the stack file, or use `--env-file-format compose`";
+
+/// What the spec of a service does not tell about its values.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Origins {
+    pub env_values: Vec<EnvValue>,
+    pub gaps: Vec<Gap>,
+}
+
+/// A value of an `env_file` that is in quotes or has several lines.
+#[derive(Debug, Clone, PartialEq)]
+pub struct EnvValue {
+    pub at: At,
+    pub key: String,
+    /// As a new stack gets it.
+    pub value: String,
+    /// As Docker's client reads it. `None` if that is the same, or if a format was chosen.
+    pub literal: Option<String>,
+    /// `value` is only the first of several lines.
+    pub is_cut: bool,
+    /// What Docker's client makes of the other lines, as `NAME=VALUE`.
+    pub stray_variables: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Missing {
+    Variable(String),
+    VariableWithDefault(String),
+    /// This variable is set, but its value in an env file refers to an unset one.
+    PartOfVariable(String),
+    /// The path of an `env_file` with `required: false`.
+    EnvFile(String),
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum Setting {
+    Variable(String),
+    /// Any variable except those that `environment` sets.
+    OtherVariables {
+        own: BTreeSet<String>,
+    },
+    ContainerLabel(String),
+    ServiceLabel(String),
+    /// The data of the secret or config that is defined at this position.
+    Data(At),
+    /// Any other key of the service or of its `deploy`.
+    Key(String),
+}
+
+/// A setting that lacks one of its inputs.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Gap {
+    pub at: At,
+    pub missing: Missing,
+    pub setting: Setting,
+}
+
+impl Gap {
+    /// For a name without a value in `environment` or an `env_file`.
+    pub(crate) fn of_bare_name(at: At, name: &str) -> Self {
+        Self { at, missing: Missing::Variable(name.into()), setting: Setting::Variable(name.into()) }
+    }
+}
+
+impl Missing {
+    /// What the text that was expanded last lacks. The caller must take `expander.unset` afterward.
+    pub(crate) fn in_text(expander: &mut Expander) -> Vec<Self> {
+        let defaulted = std::mem::take(&mut expander.defaulted).into_iter().map(Self::VariableWithDefault);
+        expander.unset.iter().cloned().map(Self::Variable).chain(defaulted).collect()
+    }
+}
+
+pub fn cut_value(key: &str) -> String {
+    format!("the value of \"{key}\" has several lines, but only the first would be read")
+}
