@@ -9,6 +9,7 @@
 //! - `plan/`: computes the steps of a deploy
 //! - `build/`: describes the images to build
 //! - `project_mounts/`: decides which bind mounts travel with a release, and which become volumes
+//! - `running/`: keeps a deploy from losing the values that run
 //! - `release/`: turns a release back into a stack
 
 mod backups;
@@ -35,6 +36,7 @@ mod mounts;
 mod network_drivers;
 mod networks;
 mod objects;
+mod origins;
 pub mod plan;
 mod ports;
 mod problem;
@@ -45,6 +47,7 @@ pub mod release;
 mod resources;
 mod route_labels;
 mod routes;
+pub mod running;
 mod scope;
 mod secrets_and_configs;
 mod sections;

@@ -51,6 +51,7 @@ pub fn read_sections(
     if top.peek("name").and_then(Node::as_text) == Some(inputs.stack) {
         top.accept("name");
     }
+    let context = top.text("x-context");
     top.finish();
     let drafts = services
         .active
@@ -82,6 +83,8 @@ pub fn read_sections(
         build_names,
         inactive_services: Vec::new(),
         project_volumes,
+        origins: BTreeMap::new(),
+        context,
         notes: Vec::new(),
         sources: Vec::new(),
         restores: None,

@@ -4,6 +4,7 @@ use crate::At;
 use crate::build::{Build, ImageSource, OptionalBuild};
 use crate::client_path::ClientPath;
 use crate::gate_labels::{replace_step_images, step_images};
+use crate::origins::Origins;
 use crate::problem::Problem;
 use crate::project_mounts::DeclaredVolume;
 use std::collections::BTreeMap;
@@ -80,6 +81,10 @@ pub enum Condition {
 /// The label with the image as written in the file. The service itself may name a digest.
 pub const IMAGE: &str = "com.docker.stack.image";
 
+/// The label with the variables and optional env files that were missing, as a JSON list.
+/// Older managers reject a deployer's unknown labels that begin with `swarm.`.
+pub const DEFAULTS_LABEL: &str = "swarmd.defaults";
+
 #[derive(Debug, Clone, PartialEq)]
 pub struct Stack {
     pub networks: Vec<StackNetwork>,
@@ -94,6 +99,10 @@ pub struct Stack {
     pub inactive_services: Vec<String>,
     /// The top-level `volumes` that are named after a directory of the project, and that no service mounts by its key.
     pub project_volumes: Vec<DeclaredVolume>,
+    /// By the key of the service.
+    pub origins: BTreeMap<String, Origins>,
+    /// The context that `x-context` names.
+    pub context: Option<String>,
     /// Keys that have no effect, and variables without a value.
     pub notes: Vec<Problem>,
     /// The names of the files, for the positions.
@@ -179,6 +188,11 @@ impl Stack {
             .iter()
             .flat_map(|service| service.spec.labels.keys())
             .any(|label| label.starts_with(BACKUP_LABEL_PREFIX))
+    }
+
+    /// True if a setting uses an unset variable or a missing env file.
+    pub fn has_gaps(&self) -> bool {
+        self.origins.values().any(|origins| !origins.gaps.is_empty())
     }
 
     /// True if a service has a hook or canaries.

@@ -86,6 +86,8 @@ pub fn recorded_stack(release: &RecordedRelease) -> Stack {
         builds: BTreeMap::new(),
         inactive_services: jobs.into_iter().map(|(name, _)| name.clone()).collect(),
         project_volumes: Vec::new(),
+        origins: BTreeMap::new(),
+        context: None,
         notes: Vec::new(),
         sources: Vec::new(),
         restores: Some(release.number),

@@ -1,0 +1,18 @@
+//! Compares the values from the files with those that run. The machine that deploys may lack `.env`, and another client may have read an
+//! `env_file` differently, so the files alone do not tell what was meant. Messages quote no value.
+
+mod quotes;
+#[cfg(test)]
+mod tests;
+mod unset;
+
+pub use quotes::keep_running_values;
+pub use unset::{LostValue, lost_values, record_defaults};
+
+use std::collections::BTreeMap;
+use swarm_spec::ServiceSpec;
+
+/// The variables that have a value.
+fn variables(spec: &ServiceSpec) -> BTreeMap<&str, &str> {
+    spec.task.container.env.iter().filter_map(|entry| entry.split_once('=')).collect()
+}
