@@ -65,6 +65,12 @@ impl Client {
         Ok(self.read(v1::ListNodesRequest {}, list).await?.nodes)
     }
 
+    /// Without their sizes.
+    pub async fn volumes(&self) -> Result<Vec<v1::Volume>, CliError> {
+        let list = |request| async move { self.control().list_volumes(request).await };
+        Ok(self.read(v1::ListVolumesRequest::default(), list).await?.volumes)
+    }
+
     /// Oldest first.
     pub async fn releases(&self, stack: &str) -> Result<Vec<v1::Release>, CliError> {
         let list = |request| async move { self.control().list_releases(request).await };

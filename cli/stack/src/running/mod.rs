@@ -6,7 +6,7 @@ mod quotes;
 mod tests;
 mod unset;
 
-pub use quotes::keep_running_values;
+pub use quotes::{keep_running_values, removed_quotes_warning};
 pub use unset::{LostValue, lost_values, record_defaults};
 
 use std::collections::BTreeMap;

@@ -72,6 +72,20 @@ pub fn keep_running_values(name: &str, stack: &mut Stack, deployed: &Deployed) -
     if errors.is_empty() { Ok(()) } else { Err(errors.into_iter().collect()) }
 }
 
+/// The warning for a stack that has no services, but still has the volumes of earlier ones. Nothing tells how those read the files.
+pub fn removed_quotes_warning(name: &str, stack: &Stack, deployed: &Deployed) -> Option<Problem> {
+    if deployed.services.values().any(|known| known.stack() == Some(name)) {
+        return None;
+    }
+    let mut values = stack.origins.values().flat_map(|origins| &origins.env_values);
+    let EnvValue { at, key, .. } = values.find(|one| one.literal.is_some())?;
+    let text = format!(
+        "the value of \"{key}\" loses its quotes, and the stack's volumes have data from an earlier deploy; if Docker's client or a \
+         swarmctl before 0.13 made that deploy, a stored password may have the quotes, so use `--env-file-format docker`"
+    );
+    Some(Problem::new(*at, text))
+}
+
 /// A service that does not run yet may be a renamed one, so it is compared with all others.
 fn has_quotes(stack: &Stack, running: &BTreeMap<&String, Variables<'_>>) -> bool {
     for service in &stack.services {

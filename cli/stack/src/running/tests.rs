@@ -34,6 +34,16 @@ fn deployed_env(text: &str, lines: &str, deployed: &Deployed) -> Vec<String> {
 }
 
 #[test]
+fn removed_quotes_are_in_doubt_only_without_running_services() {
+    let is_in_doubt = |lines, deployed: &Deployed| {
+        removed_quotes_warning("shop", &read(&[("c.yml", WEB), ("e", lines)]), deployed).is_some()
+    };
+    assert!(is_in_doubt("A='x'", &Deployed::default()));
+    assert!(!is_in_doubt("A=x", &Deployed::default()));
+    assert!(!is_in_doubt("A='x'", &running(&["A=x"])));
+}
+
+#[test]
 fn quotes_stay_only_in_a_stack_that_runs_with_them() {
     let cases: [(&str, &[&str], &[&str]); 9] = [
         ("A='a$b' # c\nB=\"$HOST\"", &[], &["A=a$b", "B=db"]),

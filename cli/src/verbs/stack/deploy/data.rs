@@ -30,8 +30,7 @@ pub async fn read(
     if deployed.feature_level < SLOTS_LEVEL {
         return Ok(());
     }
-    let list = |request| async move { client.control().list_volumes(request).await };
-    let volumes = client.read(v1::ListVolumesRequest::default(), list).await?.volumes;
+    let volumes = client.volumes().await?;
     for volume in volumes.into_iter().filter(|volume| volume.status() != VolumeStatus::Outdated) {
         if let Some(hiding) = volume.hidden_by {
             deployed.note_anonymous_volume(&volume.service, &volume.hostname, hiding.into());

@@ -101,7 +101,7 @@ impl<'d> Deploy<'d> {
         if !reasons.is_empty() {
             stack = stack_files.read(&args.stack, BuildOptions { reasons, ..build_choice::options(args) })?;
         }
-        values::keep_quotes(&args.stack, &cluster, &mut stack)?;
+        values::keep_quotes(client, &args.stack, &cluster, &mut stack).await?;
         notes(&stack).for_each(|note| invocation.say_once(&note));
         build_choice::warn_about_unused_flags(&stack, args);
         check_scope(client, &args.stack, &stack, &cluster).await?;

@@ -4,15 +4,41 @@ use super::deployed;
 use crate::args::stack::DeployArgs;
 use crate::client::Client;
 use crate::error::CliError;
+use crate::stdio::print_warnings;
+use crate::verbs::level;
 use crate::verbs::stack::cluster::Cluster;
 use crate::verbs::stack::problems::report;
+use swarm_model::SLOTS_LEVEL;
+use swarm_proto::v1::VolumeStatus;
 use swarm_stack::Stack;
 use swarm_stack::plan::Deployed;
-use swarm_stack::running::{keep_running_values, lost_values, record_defaults};
+use swarm_stack::running::{keep_running_values, lost_values, record_defaults, removed_quotes_warning};
 
-pub fn keep_quotes(name: &str, cluster: &Cluster, stack: &mut Stack) -> Result<(), CliError> {
+pub async fn keep_quotes(
+    client: &Client,
+    name: &str,
+    cluster: &Cluster,
+    stack: &mut Stack,
+) -> Result<(), CliError> {
     let deployed = Deployed { services: deployed::services(cluster)?, ..Deployed::default() };
+    if let Some(warning) = removed_quotes_warning(name, stack, &deployed)
+        && has_earlier_data(client, stack).await?
+    {
+        print_warnings(&[Stack::show(&stack.sources, &warning)]);
+    }
     keep_running_values(name, stack, &deployed).map_err(|cut| report(CliError::Failed, &stack.sources, &cut))
+}
+
+async fn has_earlier_data(client: &Client, stack: &Stack) -> Result<bool, CliError> {
+    if level::current(client).await? < SLOTS_LEVEL {
+        return Ok(false);
+    }
+    let mounted: Vec<String> =
+        stack.services.iter().flat_map(|service| service.spec.task.local_volumes()).collect();
+    let volumes = client.volumes().await?;
+    Ok(volumes
+        .iter()
+        .any(|volume| mounted.contains(&volume.name) && volume.status() != VolumeStatus::Reserved))
 }
 
 /// The mounts of `stack` must be final, because they are compared with those that run.

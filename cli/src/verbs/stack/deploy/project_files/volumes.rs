@@ -17,8 +17,7 @@ pub struct StackVolumes<'s> {
 
 impl<'s> StackVolumes<'s> {
     pub async fn read(client: &Client, stack: &'s str, nodes: &'s [Node]) -> Result<Self, CliError> {
-        let list = |request| async move { client.control().list_volumes(request).await };
-        let mut recorded = client.read(v1::ListVolumesRequest::default(), list).await?.volumes;
+        let mut recorded = client.volumes().await?;
         recorded.retain(|volume| {
             volume.status() != VolumeStatus::Outdated && short_name(stack, &volume.name).is_some()
         });
