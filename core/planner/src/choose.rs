@@ -13,6 +13,7 @@ use crate::presence::Presence;
 use crate::slots::ServiceView;
 use crate::volumes;
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -199,17 +200,22 @@ impl<'v, 'a> Candidates<'v, 'a> {
         self.affinity(version, spec).is_some()
     }
 
-    /// `None` if any node will do. A task waits for the node of its group only while that is expected back soon.
+    /// `None` if any node will do.
     fn with_linked_services(&mut self, request: &Request<'_, 'a>) -> Result<Option<Choice<'a>>, Blocked> {
         let last = self.view.last_started(request.slot);
         let Some(affinity) = self.affinity(request.version, request.spec) else { return Ok(None) };
         for node in affinity.preferred_nodes(last) {
-            match self.try_node(request, node) {
+            let obstacle = match self.try_node(request, node) {
                 Ok(choice) => return Ok(Some(choice)),
-                Err(obstacle) if obstacle.prospect() == Prospect::Soon => {
-                    return Err(Blocked::by_nodes(&[(&node.hostname, obstacle)]));
-                }
-                Err(_) => {}
+                Err(obstacle) => obstacle,
+            };
+            let affinity = self.affinity(request.version, request.spec);
+            if affinity.is_some_and(|affinity| affinity.waits_for(node, &obstacle, last)) {
+                let blocked = Blocked::by_nodes(&[(&node.hostname, obstacle)]);
+                return Err(Blocked {
+                    reason: format!("{}, and it has to run beside the tasks there", blocked.reason),
+                    ..blocked
+                });
             }
         }
         Ok(self.first_of_group(request))

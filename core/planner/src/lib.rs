@@ -127,7 +127,7 @@ use swarm_state::State;
 pub use timers::{Now, Timers};
 pub use volume_move::{MAX_COPY_ATTEMPTS, MoveAction, MoveHindrance, move_hindrance, next_move_action};
 pub use waiting::{next_run_obstacle, waiting};
-pub use writers::{new_clashes, twin_warning};
+pub use writers::{new_clashes, shared_databases, twin_warning};
 
 /// No event tells a migration that another service has become stable.
 const PREREQUISITE_POLL_MS: u64 = 500;

@@ -12,6 +12,7 @@ use crate::room::{ForTask, Room};
 use crate::slots::ServiceView;
 use crate::target::Target;
 use crate::volumes::{self, former_writer};
+use crate::writers::earlier_server;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cell::OnceCell;
@@ -36,6 +37,7 @@ pub struct Placer<'v, 'a> {
     candidates: Candidates<'v, 'a>,
     room: Room<'a>,
     former_writer: OnceCell<Option<&'a Task>>,
+    earlier_server: OnceCell<Option<Blocked>>,
     placed: usize,
 }
 
@@ -48,7 +50,15 @@ impl<'v, 'a> Placer<'v, 'a> {
     ) -> Self {
         let candidates = Candidates::new(view, loads).with_copies(copies);
         let room = Room::new(view);
-        Self { view, random, candidates, room, former_writer: OnceCell::new(), placed: 0 }
+        Self {
+            view,
+            random,
+            candidates,
+            room,
+            former_writer: OnceCell::new(),
+            earlier_server: OnceCell::new(),
+            placed: 0,
+        }
     }
 
     pub fn is_exhausted(&self) -> bool {
@@ -62,6 +72,11 @@ impl<'v, 'a> Placer<'v, 'a> {
             && let Some(writer) = self.former_writer.get_or_init(|| former_writer(view))
         {
             return Err(Blocked::by_predecessor(writer));
+        }
+        if *version == view.service.version
+            && let Some(blocked) = self.earlier_server.get_or_init(|| earlier_server(view))
+        {
+            return Err(blocked.clone());
         }
         let (version, replaces, volumes) = (*version, target.replaces(), target.volumes(view));
         let destination =

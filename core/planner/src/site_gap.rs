@@ -56,7 +56,13 @@ fn lack_of_room<'a>(view: &ServiceView<'a>, old: &'a Task, spec: &'a StoredSpec)
         stops_first: false,
         destination: None,
     };
-    let choice = Candidates::new(view, Loads::new(view)).choose(&request).ok()?;
+    let mut candidates = Candidates::new(view, Loads::new(view));
+    let choice = candidates.choose(&request).ok()?;
+    if choice.needs_their_room && candidates.is_linked(request.version, spec) {
+        return Some(
+            "it stays with its linked services, on a node that has no room for a second task".into(),
+        );
+    }
     choice.needs_their_room.then(|| match spec.fixed_host_ports().next() {
         Some(port) => format!("no other node has host port {port} free"),
         None if spec.placement.most_on_node.is_some() => {

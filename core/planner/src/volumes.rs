@@ -27,6 +27,7 @@ pub fn home<'v>(
             view.volumes.binary_search_by_key(&(number, name), |volume| (volume.slot, volume.name.as_str()));
         let own = own.ok().and_then(|index| view.volumes.get(index)).map(|volume| &**volume);
         own.or_else(|| view.state.volume_for(view.service, number, name))
+            .or_else(|| volume_of_replicas(view, version, name))
     };
     let mut records: Vec<&Volume> =
         view.service.volumes_of(version, number).iter().filter_map(|name| record(name)).collect();
@@ -53,6 +54,13 @@ pub fn home<'v>(
         return Err(Blocked::new(WaitCause::Volume, Prospect::NoMatch, reason));
     }
     Ok(node_if_member(volume).map(|node| Home { node, volume, is_binding }))
+}
+
+/// Under Compose, all replicas see the same directory of a project. So a new slot gets no volume of its own.
+fn volume_of_replicas<'v>(view: &'v ServiceView<'_>, version: Revision, name: &str) -> Option<&'v Volume> {
+    view.service.spec_of(version).filter(|spec| spec.has_project_volumes)?;
+    let records = view.volumes.iter().map(|volume| &**volume).filter(|volume| volume.name == name);
+    records.min_by_key(|volume| (!volume.has_data, volume.scaled_down.is_some()))
 }
 
 /// The volume that ties the slot to a node, if that is only the slot's own reservation and no data is there.

@@ -5,7 +5,7 @@ use alloc::string::String;
 use core::fmt;
 use swarm_model::{StoredSpec, stack_name};
 use swarm_spec::image::repository;
-use swarm_spec::{HostDirectory, SharedMounts, is_within};
+use swarm_spec::{HostDirectory, SharedMounts, is_scratch, is_within};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Link {
@@ -65,7 +65,10 @@ impl<'s> Linkable<'s> {
         let theirs = &other.mounts.directories;
         let mut pairs = self.mounts.directories.iter().flat_map(|a| theirs.iter().map(move |b| (a, b)));
         let (a, b) = pairs.find(|(a, b)| {
-            (a.is_writable || b.is_writable) && a.overlaps(b) && !self.is_rival(a, other, b)
+            (a.is_writable || b.is_writable)
+                && a.overlaps(b)
+                && !are_scratch(a, b)
+                && !self.is_rival(a, other, b)
         })?;
         Some(Link::Directory(if is_within(&a.path, &b.path) { &a.path } else { &b.path }.clone()))
     }
@@ -78,4 +81,9 @@ impl<'s> Linkable<'s> {
             self.stack() != other.stack() && own == theirs && repository(&a.image) == repository(&b.image);
         own.is_writable && theirs.is_writable && (are_databases || is_copy)
     }
+}
+
+/// Both put their own logs or caches there. A service that mounts them read-only does need the other's.
+fn are_scratch(a: &HostDirectory, b: &HostDirectory) -> bool {
+    [a, b].iter().all(|directory| directory.is_writable && is_scratch(&directory.target))
 }

@@ -38,7 +38,7 @@ pub fn check_replica_writes(after: &StoredSpec, before: Option<&StoredSpec>) -> 
 
 pub fn replica_volume_warning(spec: &StoredSpec) -> Option<String> {
     // These replicas get one node.
-    if spec.has_project_volumes && may_share_node(spec) && !spec.leaves_volumes {
+    if spec.has_project_volumes && !spec.leaves_volumes {
         let volume = *unconfirmed_shared_writes(spec).first()?;
         return Some(format!(
             "all replicas write to volume \"{volume}\", which corrupts a database; if the program can share its files, give the \

@@ -33,18 +33,22 @@ pub struct Clash<'s> {
     pub storage: Storage,
     pub other: &'s StoredSpec,
     pub harm: Harm,
+    /// True if the service has had the storage, and is only being scaled up from 0.
+    pub was_own: bool,
 }
 
 impl<'s> Writer<'s> {
-    /// `None` if the service writes to no storage, or has no replicas.
+    /// `None` if the service writes to no storage.
     pub fn of(spec: &'s StoredSpec) -> Option<Self> {
-        if spec.mode == (ServiceMode::Replicated { replicas: 0 }) {
-            return None;
-        }
         let parsed = parse_stored(spec);
         let mut storage = Storage::of(&parsed);
         storage.retain(|storage| storage.is_writable);
         (!storage.is_empty()).then_some(Self { spec, storage, container: parsed.task.container })
+    }
+
+    /// Its files are still its own: a service is scaled to 0 for an export or a repair.
+    pub fn is_stopped(&self) -> bool {
+        self.spec.mode == (ServiceMode::Replicated { replicas: 0 })
     }
 
     pub fn has_database(&self) -> bool {
@@ -64,7 +68,7 @@ impl<'s> Writer<'s> {
         for (own, theirs) in pairs.filter(|(own, theirs)| own.overlaps(theirs)) {
             let harm = self.harm(own, other, theirs);
             if harm == Harm::Corruption || !is_scratch(&own.target) {
-                clashes.push(Clash { storage: own.clone(), other: other.spec, harm });
+                clashes.push(Clash { storage: own.clone(), other: other.spec, harm, was_own: false });
             }
         }
         clashes
@@ -78,7 +82,8 @@ impl<'s> Writer<'s> {
             _ => self.is_twin_of(other) && own.target == theirs.target,
         };
         let are_servers = !self.spec.mode.is_job() && !other.spec.mode.is_job();
-        if is_database && are_servers && !can_share_files(self.spec) {
+        let is_sidecar = can_share_files(other.spec) && !self.is_twin_of(other);
+        if is_database && are_servers && !can_share_files(self.spec) && !is_sidecar {
             Harm::Corruption
         } else {
             Harm::MixedFiles
@@ -94,7 +99,7 @@ impl<'s> Writer<'s> {
 impl Clash<'_> {
     /// `viewer`: the only stack whose services may be named.
     pub fn describe(&self, viewer: Option<&str>) -> String {
-        let Self { storage, other, harm } = self;
+        let Self { storage, other, harm, was_own } = self;
         let holder = match stack_name(&other.labels) {
             stack if viewer.is_some() && viewer != stack => "a service outside your stack".into(),
             Some(stack) => format!("service \"{}\" of stack \"{stack}\"", other.name),
@@ -113,6 +118,14 @@ impl Clash<'_> {
         match harm {
             Harm::MixedFiles => format!(
                 "{holder} also writes to {storage}; unless the two are meant to share their files, {fix}"
+            ),
+            Harm::Corruption if *was_own => format!(
+                "{holder} now writes to {storage}, and a second writer corrupts a database; stop that service first, or give it \
+                 storage of its own"
+            ),
+            Harm::Corruption if other.mode == (ServiceMode::Replicated { replicas: 0 }) => format!(
+                "{holder} is scaled to 0, but has its database in {storage}; {fix}; if this service takes the database over \
+                 permanently, remove the stopped one first"
             ),
             Harm::Corruption => format!(
                 "{holder} already writes to {storage}, and a second writer corrupts a database; {fix}; if this service only copies \

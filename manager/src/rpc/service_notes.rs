@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use swarm_health::{shared_writes_note, slow_start_note, waiting_canaries_note};
 use swarm_model::{Service, Task, TaskState};
-use swarm_planner::{is_task_lost, split_groups};
+use swarm_planner::{is_task_lost, shared_databases, split_groups};
 use swarm_services::unconfirmed_shared_writes;
 use swarm_state::State;
 
@@ -18,6 +18,7 @@ pub fn service_notes(state: &State, now_ms: u64) -> Vec<String> {
         notes.extend(slow_start(state, service, &tasks, now_ms));
         notes.extend(shared_writes(state, service, &tasks));
     }
+    notes.extend(shared_databases(state));
     notes.extend(split_groups(state));
     notes
 }

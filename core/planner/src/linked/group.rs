@@ -3,7 +3,8 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use swarm_model::{
-    DnsName, NodeId, PlacementRules, Resources, SHARES_LEVEL, ServiceMode, StoredSpec, Task, Volume,
+    DnsName, Node, NodeId, PlacementRules, Resources, SHARES_LEVEL, ServiceMode, ServicePort, StoredSpec,
+    Task, Volume,
 };
 use swarm_services::{Link, Linkable};
 use swarm_state::State;
@@ -26,13 +27,9 @@ pub struct Group<'a> {
 }
 
 impl<'a> Group<'a> {
-    /// `None` if the service is linked to no other.
+    /// `None` if the service is linked to no other, unless it has a directory of a project, which its own replicas share. The services
+    /// of its stack count as its open release is going to leave them.
     pub fn of(state: &'a State, spec: &'a StoredSpec) -> Option<Self> {
-        Self::around(state, spec).filter(|group| group.members.len() > 1)
-    }
-
-    /// The service may be the only member. The services of its stack count as its open release is going to leave them.
-    pub fn around(state: &'a State, spec: &'a StoredSpec) -> Option<Self> {
         let first = linkable(state, spec)?;
         let pending = first.stack().into_iter().flat_map(|stack| state.pending_specs(stack));
         let pending: BTreeMap<_, _> = pending.map(|spec| (&spec.name, spec)).collect();
@@ -53,11 +50,30 @@ impl<'a> Group<'a> {
             members.extend(found);
             next += 1;
         }
-        Some(Self { state, members })
+        (members.len() > 1 || spec.has_project_volumes).then_some(Self { state, members })
     }
 
     pub fn specs(&self) -> impl Iterator<Item = &'a StoredSpec> + use<'a, '_> {
         self.members.iter().map(|member| member.service.spec)
+    }
+
+    pub fn has_common_directory(&self) -> bool {
+        self.members.iter().any(|member| matches!(member.link, Some(Link::Directory(_))))
+    }
+
+    /// True if a member finds the others through the Docker socket, and serves their visitors.
+    pub fn has_proxy(&self) -> bool {
+        let is_for_web = |port: &ServicePort| matches!(port.published, Some(80 | 443));
+        let mut watchers = self.members.iter().filter(|member| member.service.mounts.finds_peers);
+        watchers.any(|member| member.service.spec.ports.iter().any(is_for_web))
+    }
+
+    /// True if the node could run the whole group, if it ran nothing else.
+    pub fn fits(&self, node: &Node) -> bool {
+        node.engine
+            .as_ref()
+            .zip(self.demand())
+            .is_some_and(|(engine, demand)| engine.resources.contains(&demand.reserved))
     }
 
     /// The spec of one task that needs the reservations and host ports of the whole group.
@@ -88,6 +104,11 @@ impl<'a> Member<'a> {
         in_use.map(|volume| (volume, state.move_target(volume.node, &volume.name).unwrap_or(volume.node)))
     }
 
+    /// The nodes on which its running tasks have files in host paths.
+    pub fn nodes_with_files(&self, state: &'a State) -> impl Iterator<Item = NodeId> + use<'a> {
+        self.tasks(state).into_iter().filter(|task| task.is_live() && has_files(task)).map(|task| task.node)
+    }
+
     /// Its tasks, including those that have ended, without those from before it had its directories.
     pub fn tasks(&self, state: &'a State) -> Vec<&'a Task> {
         let Some(service) = state.service_named(&self.service.spec.name) else { return Vec::new() };
@@ -95,6 +116,10 @@ impl<'a> Member<'a> {
         let versions: BTreeSet<_> = versions.map(|(version, _)| version).collect();
         state.tasks_of(&service.id).filter(|task| versions.contains(&task.version)).collect()
     }
+}
+
+pub fn has_files(task: &Task) -> bool {
+    !task.status.data.local_binds.is_empty()
 }
 
 pub fn concurrent_tasks(spec: &StoredSpec) -> u32 {

@@ -1,12 +1,14 @@
 //! Says which linked services cannot be on one node, and how to fix that.
 
-use super::group::{Group, concurrent_tasks, linkable};
+use super::group::{Group, Member, concurrent_tasks, has_files, linkable};
 use crate::obstacle::mismatch;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{Node, NodeId, NodeState, StoredSpec, is_derived_job, short_name, some_of, stack_name};
+use swarm_model::{
+    Node, NodeId, NodeState, ServiceMode, StoredSpec, is_derived_job, short_name, some_of, stack_name,
+};
 use swarm_services::Link;
 use swarm_state::State;
 
@@ -55,6 +57,8 @@ struct Split {
 struct Place {
     volumes: BTreeSet<String>,
     names: BTreeSet<String>,
+    /// True if a task has files in a host path there.
+    has_files: bool,
 }
 
 type Places = BTreeMap<NodeId, Place>;
@@ -73,7 +77,9 @@ fn places(group: &Group<'_>, viewer: Option<&str>) -> Places {
         let can_stay = |node: &Node| !node.is_drained() && mismatch(state, spec, node).is_none();
         for task in member.tasks(state).into_iter().filter(|task| task.is_live()) {
             if state.node(&task.node).is_some_and(can_stay) {
-                places.entry(task.node).or_default().names.insert(name(spec, viewer));
+                let place = places.entry(task.node).or_default();
+                place.names.insert(name(spec, viewer));
+                place.has_files |= has_files(task);
             }
         }
     }
@@ -101,11 +107,14 @@ fn forecast(group: &Group<'_>, viewer: Option<&str>) -> Option<Split> {
         .or_else(|| on_excluded_node(group, &places, &common))
         .or_else(|| spread_replicas(group, viewer))
         .or_else(|| too_large(group, &common))
+        .or_else(|| gathered_replicas(group, viewer).filter(|_| common.len() > 1))
 }
 
 fn apart(group: &Group<'_>, places: &Places) -> Option<Split> {
-    let (target, _) =
-        places.iter().filter(|_| places.len() > 1).max_by_key(|(_, place)| place.volumes.len())?;
+    let (target, _) = places
+        .iter()
+        .filter(|_| places.len() > 1)
+        .max_by_key(|(_, place)| (place.has_files, place.volumes.len()))?;
     let on_node = |(node, place): (&NodeId, &Place)| {
         format!(
             "{} has {}",
@@ -161,16 +170,32 @@ fn spread_replicas(group: &Group<'_>, viewer: Option<&str>) -> Option<Split> {
 }
 
 fn too_large(group: &Group<'_>, common: &[&Node]) -> Option<Split> {
-    let demand = group.demand()?.reserved;
-    let mut engines = common.iter().filter_map(|node| node.engine.as_ref());
-    (!engines.any(|engine| engine.resources.contains(&demand))).then(|| Split {
+    (!common.iter().any(|node| group.fits(node))).then(|| Split {
         cause: "no node has the CPU and memory that they reserve together".into(),
         fix: "lower the reservations".into(),
     })
 }
 
+/// Whoever asks for replicas expects them to survive a node. A volume is on one node anyway.
+fn gathered_replicas(group: &Group<'_>, viewer: Option<&str>) -> Option<Split> {
+    let has_volume = |member: &&Member<'_>| !member.service.mounts.volumes.is_empty();
+    let mut specs =
+        group.members.iter().filter(|member| !has_volume(member)).map(|member| member.service.spec);
+    let spec = specs.find(|spec| matches!(spec.mode, ServiceMode::Replicated { replicas: 2.. }))?;
+    Some(Split {
+        cause: format!("that keeps the replicas of {} from being spread", name(spec, viewer)),
+        fix: "if it can run without the others, give it the label swarm.leave-volumes=true".into(),
+    })
+}
+
 fn describe(group: &Group<'_>, Split { cause, fix }: &Split, viewer: Option<&str>) -> String {
     let names = Vec::from_iter(BTreeSet::from_iter(group.specs().map(|spec| name(spec, viewer))));
+    if group.members.len() == 1 {
+        return format!(
+            "the tasks and volumes of service {} need one node, but {cause}; {fix}",
+            some_of(&names)
+        );
+    }
     let is_shown = group.specs().all(|spec| is_visible(spec, viewer));
     let links = BTreeSet::from_iter(group.members.iter().filter_map(|member| member.link.as_ref()));
     let shared = if is_shown {
@@ -182,7 +207,7 @@ fn describe(group: &Group<'_>, Split { cause, fix }: &Split, viewer: Option<&str
         "services {} need one node, because they are linked by {shared}, but {cause}; {fix}",
         some_of(&names)
     );
-    if links.iter().any(|link| matches!(link, Link::Directory(_))) {
+    if group.has_common_directory() {
         text.push_str(
             "; to run them on several nodes, put the path on a shared file system, or give each its own path",
         );
@@ -200,7 +225,7 @@ fn unseen_peers(state: &State, spec: &StoredSpec) -> Option<String> {
     let is_own = |name: &str| service.stack().is_some_and(|stack| short_name(stack, name).is_some());
     let mut networks = spec.overlays().filter_map(|attachment| state.network(&attachment.network));
     let has_outside_network = networks.any(|network| !is_own(network.name().as_str()));
-    let is_alone = Group::of(state, spec).is_none();
+    let is_alone = Group::of(state, spec).is_none_or(|group| group.members.len() == 1);
     (has_outside_network || is_alone).then(|| {
         format!(
             "service \"{}\" sees only the containers of its own node through the Docker socket; to see other services, run it with \

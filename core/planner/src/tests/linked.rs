@@ -44,6 +44,11 @@ fn uploads(name: &str) -> StoredSpec {
     service(name, &["/mnt/uploads:/uploads"])
 }
 
+fn proxy(mounts: &[&str]) -> StoredSpec {
+    let port = json!({ "Ports": [{ "TargetPort": 80, "PublishedPort": 80, "PublishMode": "host" }] });
+    service_with("shop_web", mounts, &[("/EndpointSpec", port)])
+}
+
 impl Cluster {
     /// The services get the numbers from 1.
     pub(super) fn with_services(specs: impl IntoIterator<Item = StoredSpec>) -> Self {
@@ -81,6 +86,8 @@ fn only_storage_that_one_writes_and_the_socket_link_two_services() {
         (service("shop_web", &["/srv:/srv:ro"]), service("shop_worker", &["/srv:/srv:ro"]), false),
         (service("shop_web", &["/etc/localtime:/t"]), service("shop_db", &["/etc/localtime:/t"]), false),
         (uploads("shop_web"), service("shop_agent", &["/:/host:ro"]), false),
+        (service("shop_web", &["/mnt/a:/var/log/a"]), service("shop_api", &["/mnt/a:/logs"]), false),
+        (service("shop_web", &["/mnt/a:/var/log/a"]), service("shop_ban", &["/mnt/a:/logs:ro"]), true),
         (on("h0", service_with("shop_agent", &["/mnt:/mnt"], &global)), uploads("shop_web"), false),
         (database("shop_one"), database("shop_two"), false),
         (uploads("shop_web"), uploads("staging_web"), false),
@@ -157,21 +164,38 @@ fn task_that_fails_stays_with_its_group_and_is_not_rebalanced() {
 }
 
 #[test]
-fn group_that_has_to_split_runs_and_is_reported_until_an_update_reunites_it() {
-    let mut cluster = Cluster::with_services([service("shop_web", &["/mnt/uploads:/uploads", "data:/data"])]);
+fn new_task_waits_while_the_node_of_its_group_is_paused_or_full() {
+    let reserving = |gibibytes: u64, spec| StoredSpec {
+        reserved: Resources { nano_cpus: 0, memory_bytes: gibibytes << 30 },
+        ..spec
+    };
+    let mut cluster = Cluster::with_services([uploads("shop_web"), reserving(7, on("h0", replicated(1)))]);
+    cluster.create(3, reserving(2, uploads("shop_cron")));
     cluster.set_availability(0, Availability::Pause);
-    cluster.create(2, uploads("shop_worker"));
+    cluster.create(4, uploads("shop_worker"));
     cluster.settle();
+    assert_eq!(cluster.hosts(4), "");
     cluster.set_availability(0, Availability::Active);
     cluster.settle();
-    let note = split_groups(&cluster.state).concat();
-    assert!(
-        note.contains(r#"(h0 has "shop_web", h1 has "shop_worker")"#) && note.contains("hostname==h0"),
-        "{note}"
-    );
-    cluster.update(2, |spec| spec.template = spec.template.replace("worker", "next").into());
-    cluster.settle();
-    assert_eq!((cluster.hosts(2).as_str(), split_groups(&cluster.state)), ("h0", Vec::new()));
+    assert_eq!([3, 4].map(|n| cluster.hosts(n)), ["", "h0"]);
+}
+
+#[test]
+fn split_group_is_reported_and_an_update_moves_only_a_task_without_host_files() {
+    let web = proxy(&[SOCKET, "/mnt/uploads:/uploads", "data:/data"]);
+    for (mount, expected) in [("/etc/localtime:/t", "h0"), ("/mnt/uploads/a:/a:ro", "h1")] {
+        let mut cluster = Cluster::with_services([web.clone(), on("h1", service("shop_worker", &[mount]))]);
+        let note = split_groups(&cluster.state).concat();
+        assert!(
+            note.contains(r#"(h0 has "shop_web", h1 has "shop_worker")"#) && note.contains("hostname==h0"),
+            "{note}"
+        );
+        cluster.update(2, |spec| {
+            *spec = service_with("shop_worker", &[mount], &[("/TaskTemplate/ForceUpdate", json!(1))])
+        });
+        cluster.settle();
+        assert_eq!(cluster.hosts(2), expected);
+    }
 }
 
 #[test]
@@ -229,4 +253,36 @@ fn replicas_share_the_volume_of_a_project_directory() {
     };
     let hosts = [true, false].map(|is_directory| Cluster::with_services([replicated(is_directory)]).hosts(1));
     assert_eq!(hosts, ["h0 h0", "h0 h1"]);
+    let mut limited = replicated(true);
+    limited.placement.most_on_node = Some(1);
+    let cluster = Cluster::with_services([limited.clone()]);
+    assert_eq!(cluster.hosts(1), "h0");
+    assert!(cluster.link_warning(&limited).contains("max_replicas_per_node"));
+}
+
+#[test]
+fn deploy_is_told_that_a_link_keeps_replicas_together() {
+    let cluster = Cluster::with_services([uploads("shop_worker")]);
+    let web = StoredSpec { mode: ServiceMode::Replicated { replicas: 2 }, ..uploads("shop_web") };
+    assert!(cluster.link_warning(&web).contains("from being spread"));
+}
+
+#[test]
+fn task_waits_for_a_lost_node_if_a_service_that_it_needs_does() {
+    for (with_volume, other, waits) in [
+        (proxy(&[SOCKET, "acme:/acme"]), service("shop_app", &[]), true),
+        (service("shop_app", &["data:/data"]), proxy(&[SOCKET]), true),
+        (service("shop_web", &["/mnt/uploads:/uploads", "data:/data"]), uploads("shop_worker"), true),
+        (service("shop_updater", &[SOCKET, "data:/data"]), service("shop_app", &[]), false),
+    ] {
+        let mut cluster = Cluster::with_services([with_volume, other]);
+        cluster.lose(0);
+        cluster.settle();
+        assert_eq!(
+            cluster.live(2).iter().all(|task| task.node == id(0)),
+            waits,
+            "{}",
+            cluster.service(1).spec.name
+        );
+    }
 }

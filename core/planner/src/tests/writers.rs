@@ -52,7 +52,19 @@ fn running_writer_stays_updatable_but_no_change_makes_a_new_one() {
     cluster.mount_share(&[1, 2], "/srv");
     assert_eq!(harm(&cluster, &apart, None), Some(Harm::Corruption));
     cluster.scale(1, 0);
-    assert_eq!(harm(&cluster, &running, None), None);
+    assert_eq!(harm(&cluster, &running, None), Some(Harm::Corruption));
+    assert_eq!(harm(&cluster, &running, Some(&stopped)), None);
+}
+
+#[test]
+fn sidecar_in_another_stack_does_not_keep_the_database_from_starting() {
+    let database = service("shop_db", &[VOLUME]);
+    let stopped = StoredSpec { mode: ServiceMode::Replicated { replicas: 0 }, ..database.clone() };
+    let labeled =
+        service_with("tools_archiver", &[VOLUME], &[("/Labels/swarm.share-volumes", json!("true"))]);
+    for (sidecar, before) in [(labeled, None), (service("tools_archiver", &[VOLUME]), Some(&stopped))] {
+        assert_eq!(harm(&Cluster::with_services([sidecar]), &database, before), Some(Harm::MixedFiles));
+    }
 }
 
 #[test]
@@ -71,4 +83,21 @@ fn same_server_twice_in_one_stack_gets_a_warning_but_a_sidecar_does_not() {
     let cluster = Cluster::with_services([service("shop_db", &[VOLUME])]);
     let warns = |name| twin_warning(&cluster.state, &service(name, &[VOLUME])).is_some();
     assert_eq!(["shop_second_db", "shop_backup", "shop_db"].map(warns), [true, false, false]);
+}
+
+#[test]
+fn later_of_two_simultaneous_servers_gets_no_task() {
+    let mut cluster = Cluster::new();
+    cluster.create(2, service("shop_db", &[VOLUME]));
+    cluster.create(1, service("test_db", &[VOLUME]));
+    cluster.settle();
+    assert_eq!([1, 2].map(|n| cluster.live(n).len()), [0, 1]);
+    assert_eq!(shared_databases(&cluster.state), [""; 0]);
+}
+
+#[test]
+fn servers_that_run_on_one_database_are_reported() {
+    let cluster =
+        Cluster::with_services([service("shop_db", &[VOLUME]), service("shop_second_db", &[VOLUME])]);
+    assert!(shared_databases(&cluster.state).concat().contains(r#""shop_db" and "shop_second_db""#));
 }

@@ -26,7 +26,7 @@ pub struct InitialDirectory {
     pub path: String,
     #[serde(flatten)]
     pub ownership: Ownership,
-    /// True if it belonged to the user who deployed, so that nobody has chosen its owner.
+    /// True if it belonged to the user who deployed, or to the owner of the project, so that nobody has chosen its owner.
     pub is_clients: bool,
 }
 
