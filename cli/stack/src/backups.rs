@@ -10,7 +10,7 @@ use swarm_spec::ServiceSpec;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VolumeBackup {
-    at: At,
+    pub at: At,
     label: String,
 }
 

@@ -1,6 +1,7 @@
 //! Where the values of a service come from, and what they lack. `load/` collects this, and `running/` compares it with the cluster.
 
 use crate::At;
+use crate::shape::Shape;
 use crate::variables::Expander;
 use std::collections::BTreeSet;
 
@@ -32,6 +33,8 @@ pub struct EnvValue {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Missing {
     Variable(String),
+    /// Written as `${NAME}`, so it is not the end of a password that has a dollar sign.
+    BracedVariable(String),
     VariableWithDefault(String),
     /// This variable is set, but its value in an env file refers to an unset one.
     PartOfVariable(String),
@@ -52,6 +55,7 @@ pub enum Setting {
     Data(At),
     /// Any other key of the service or of its `deploy`.
     Key(String),
+    Any,
 }
 
 /// A setting that lacks one of its inputs.
@@ -60,12 +64,17 @@ pub struct Gap {
     pub at: At,
     pub missing: Missing,
     pub setting: Setting,
+    pub shape: Option<Shape>,
 }
 
 impl Gap {
+    pub(crate) fn new(at: At, missing: Missing, setting: Setting) -> Self {
+        Self { at, missing, setting, shape: None }
+    }
+
     /// For a name without a value in `environment` or an `env_file`.
     pub(crate) fn of_bare_name(at: At, name: &str) -> Self {
-        Self { at, missing: Missing::Variable(name.into()), setting: Setting::Variable(name.into()) }
+        Self::new(at, Missing::Variable(name.into()), Setting::Variable(name.into()))
     }
 }
 
@@ -74,6 +83,14 @@ impl Missing {
     pub(crate) fn in_text(expander: &mut Expander) -> Vec<Self> {
         let defaulted = std::mem::take(&mut expander.defaulted).into_iter().map(Self::VariableWithDefault);
         expander.unset.iter().cloned().map(Self::Variable).chain(defaulted).collect()
+    }
+
+    /// Tells the variables that `text` has in braces from the others.
+    pub(crate) fn written_in(self, text: &str) -> Self {
+        match self {
+            Self::Variable(name) if text.contains(&format!("${{{name}}}")) => Self::BracedVariable(name),
+            other => other,
+        }
     }
 }
 

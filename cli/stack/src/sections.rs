@@ -7,7 +7,6 @@ use crate::inputs::{Inputs, Options};
 use crate::network_drivers;
 use crate::networks::{read_networks, used_networks};
 use crate::objects::{backed_up, read_volumes};
-use crate::project_mounts::DeclaredVolume;
 use crate::redirects::check_loops;
 use crate::relations::resolve;
 use crate::routes::{check_protocols, share_certificates};
@@ -16,7 +15,7 @@ use crate::secrets_and_configs::{load_used, read_secrets_and_configs};
 use crate::service::read_service;
 use crate::stack::{Stack, StackService};
 use crate::yaml::{Entry, Node};
-use crate::{backups, gates, keys};
+use crate::{backups, declared_volumes, gates, keys};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub struct Services {
@@ -63,10 +62,11 @@ pub fn read_sections(
     for (service, entry) in services.iter().zip(entries.clone()) {
         findings.in_service(&entry.key, || gates::check(service, &entry.node, findings));
     }
-    let project_volumes = DeclaredVolume::find(&scope, &services, findings);
+    let specs = services.iter().map(|service| &service.spec);
+    let project_volumes = declared_volumes::find(inputs.stack, &scope.volumes, specs.clone(), findings);
     let others =
         backed_up(&scope.volumes).filter(|(name, _)| project_volumes.iter().all(|own| own.name != *name));
-    backups::note_unmounted(services.iter().map(|service| &service.spec), others, findings);
+    backups::note_unmounted(specs, others, findings);
     let (builds, build_names) = select_builds(&mut services, entries, root, &scope, findings);
     check_protocols(&services, findings);
     share_certificates(&mut services, findings);

@@ -3,10 +3,10 @@
 use crate::At;
 use crate::build::{Build, ImageSource, OptionalBuild};
 use crate::client_path::ClientPath;
+use crate::declared_volumes::DeclaredVolume;
 use crate::gate_labels::{replace_step_images, step_images};
 use crate::origins::Origins;
 use crate::problem::Problem;
-use crate::project_mounts::DeclaredVolume;
 use std::collections::BTreeMap;
 use swarm_model::{BACKUP_LABEL_PREFIX, CANARY_LABEL, NetworkSpec, PRE_START_LABEL, SecretOrConfigKind};
 use swarm_spec::{MountType, ServiceSpec, image};
@@ -84,6 +84,8 @@ pub const IMAGE: &str = "com.docker.stack.image";
 /// The label with the variables and optional env files that were missing, as a JSON list.
 /// Older managers reject a deployer's unknown labels that begin with `swarm.`.
 pub const DEFAULTS_LABEL: &str = "swarmd.defaults";
+/// The label of a service whose files `COMPOSE_FILE` has chosen.
+pub const FILES_LABEL: &str = "swarmd.files";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Stack {

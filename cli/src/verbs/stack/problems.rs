@@ -8,7 +8,11 @@ use std::collections::BTreeMap;
 use swarm_stack::{At, Problem, Stack};
 
 pub fn notes(stack: &Stack) -> impl Iterator<Item = String> {
-    messages(&stack.sources, &stack.notes).into_iter().map(|note| format!("note: {note}"))
+    notes_of(&stack.sources, &stack.notes)
+}
+
+pub fn notes_of(sources: &[String], notes: &[Problem]) -> impl Iterator<Item = String> + use<> {
+    messages(sources, notes).into_iter().map(|note| format!("note: {note}"))
 }
 
 /// Prints all problems but the last, which becomes the command's error.

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf, absolute};
 use swarm_model::escape_json;
 use swarm_model::typed::yes_or_no;
 use swarm_stack::plan::Deployed;
-use swarm_stack::running::keep_running_values;
+use swarm_stack::running::{COMPOSE_FILE, FileChoice, keep_running_values};
 use swarm_stack::{
     Build, BuildOptions, EnvProblem, EnvVariables, Inputs, MAX_FILE_BYTES, Options, Source, Stack, decode,
     read_env, read_stack_with,
@@ -36,6 +36,7 @@ pub struct StackFiles {
     sources: Vec<Source>,
     variables: Variables,
     options: Options,
+    pub choice: FileChoice,
     contents: RefCell<BTreeMap<String, Result<Vec<u8>, String>>>,
 }
 
@@ -44,7 +45,12 @@ impl StackFiles {
         let (paths, EnvVariables { values: variables, incomplete }) = paths_and_variables(args)?;
         let options = Options { is_remote, incomplete_variables: incomplete, ..options(args) };
         let sources = paths.iter().map(|path| source(path)).collect::<Result<_, _>>()?;
-        Ok(Self { paths, sources, variables, options, contents: RefCell::default() })
+        let choice = match variables.get(COMPOSE_FILE).filter(|list| !list.is_empty()) {
+            _ if !args.files.is_empty() => FileChoice::Flag,
+            Some(_) => FileChoice::Variable,
+            None => FileChoice::Default,
+        };
+        Ok(Self { paths, sources, variables, options, choice, contents: RefCell::default() })
     }
 
     pub fn set_remote(&mut self, is_remote: bool) {
@@ -156,7 +162,7 @@ fn add_env_files(paths: &[PathBuf], variables: &mut EnvVariables) -> Result<(), 
 /// The files to read if the command line names none.
 fn default_paths(variables: &Variables) -> Result<Vec<PathBuf>, CliError> {
     let separator = variables.get("COMPOSE_PATH_SEPARATOR").filter(|separator| !separator.is_empty());
-    let named = split_paths(variables.get("COMPOSE_FILE"), separator.map_or(":", String::as_str));
+    let named = split_paths(variables.get(COMPOSE_FILE), separator.map_or(":", String::as_str));
     if !named.is_empty() {
         let names: Vec<_> = named.iter().map(|path| path.to_string_lossy()).collect();
         say(&format!("note: reading {} (set by `COMPOSE_FILE`)", names.join(", ")));
@@ -224,8 +230,10 @@ fn expand_home(path: &str) -> PathBuf {
 pub fn print_config(args: &StackConfigArgs) -> Result<(), CliError> {
     let is_remote = false;
     let mut stack = StackFiles::open(&args.files, is_remote)?.read(&args.stack, BuildOptions::default())?;
-    keep_running_values(&args.stack, &mut stack, &Deployed::default())
-        .map_err(|cut| report(CliError::Failed, &stack.sources, &cut))?;
+    // A deploy accepts a value that is cut if the service already runs that way.
+    if let Err(cut) = keep_running_values(&args.stack, &mut stack, &Deployed::default()) {
+        stack.notes.extend(cut);
+    }
     notes(&stack).for_each(|note| say(&note));
     let networks = stack
         .networks

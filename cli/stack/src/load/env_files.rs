@@ -168,11 +168,7 @@ impl Reader<'_> {
         }
         for (at, path) in skipped {
             let own = inline_values.keys().map(ToString::to_string).collect();
-            values.gaps.push(Gap {
-                at,
-                missing: Missing::EnvFile(path),
-                setting: Setting::OtherVariables { own },
-            });
+            values.gaps.push(Gap::new(at, Missing::EnvFile(path), Setting::OtherVariables { own }));
         }
         let entries = values
             .by_name

@@ -9,7 +9,7 @@ const MIN_WRAPPED_COLUMNS: usize = 60;
 
 pub struct Span {
     last_line: usize,
-    /// If not, it is wrapped Base64, of which every format reads only the first line.
+    /// If not, it is PEM or wrapped Base64, of which every format reads only the first line.
     pub is_quoted: bool,
     /// The variables that Docker's client takes from the lines after the first, as `NAME=VALUE`.
     pub stray_variables: Vec<String>,
@@ -30,6 +30,9 @@ impl Spans {
             let count = match closing_line {
                 Some(closing_line) => closing_line - line,
                 None if first.trim_start().starts_with('#') || !first.contains(['=', ':']) => 0,
+                None if first.contains("-----BEGIN") && !first.contains("-----END") => {
+                    later.iter().take_while(|text| is_part_of_pem(text)).count()
+                }
                 None => remaining.iter().zip(later).take_while(|(one, next)| is_wrapped(one, next)).count(),
             };
             if count > 0 {
@@ -53,9 +56,17 @@ impl Spans {
     }
 }
 
+fn is_base64(byte: &u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"+/".contains(byte)
+}
+
+fn is_part_of_pem(line: &str) -> bool {
+    let digits = line.trim().trim_end_matches(['"', '\'']).trim_end_matches('=');
+    digits.starts_with("-----") || (!digits.is_empty() && digits.as_bytes().iter().all(is_base64))
+}
+
 /// True if `line` ends with a full line of Base64, and `next` has only more of it.
 fn is_wrapped(line: &str, next: &str) -> bool {
-    let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/".contains(byte);
     let padded = next.trim().trim_end_matches(['"', '\'']);
     let digits = padded.trim_end_matches('=');
     line.trim_end().bytes().rev().take_while(is_base64).count() >= MIN_WRAPPED_COLUMNS

@@ -43,11 +43,7 @@ impl Loader<'_> {
         let setting = Setting::Key("pre_start".into());
         self.add(steps, &setting, gaps);
         for entry in steps.items().iter().filter_map(|step| step.get("environment")).flat_map(bare_names) {
-            gaps.push(Gap {
-                at: entry.at,
-                missing: Missing::Variable(entry.key.clone()),
-                setting: setting.clone(),
-            });
+            gaps.push(Gap::new(entry.at, Missing::Variable(entry.key.clone()), setting.clone()));
         }
     }
 
@@ -83,12 +79,12 @@ impl Loader<'_> {
             Value::List(items) => items.iter().for_each(|item| self.add(item, setting, gaps)),
             Value::Map(entries) => entries.iter().for_each(|entry| self.add(&entry.node, setting, gaps)),
             Value::Text(_) | Value::Null => {
-                let gap = |missing: &Missing| Gap {
-                    at: node.at,
-                    missing: missing.clone(),
-                    setting: setting.clone(),
-                };
-                gaps.extend(self.missing.borrow().get(&node.at).into_iter().flatten().map(gap));
+                for missing in self.missing.borrow().get(&node.at).into_iter().flatten() {
+                    // The shape does not show what a variable's own value lacks.
+                    let is_in_text = !matches!(missing, Missing::PartOfVariable(_));
+                    let shape = self.shapes.borrow().get(&node.at).filter(|_| is_in_text).cloned();
+                    gaps.push(Gap { shape, ..Gap::new(node.at, missing.clone(), setting.clone()) });
+                }
             }
         }
     }

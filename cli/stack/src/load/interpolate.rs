@@ -5,6 +5,7 @@ use super::paths::objects;
 use crate::At;
 use crate::merge::pairs_to_map;
 use crate::origins::Missing;
+use crate::shape::Shape;
 use crate::variables::Lookup;
 use crate::yaml::{Entry, Node, Value};
 
@@ -50,7 +51,11 @@ impl Loader<'_> {
             self.findings.error(at, error);
             String::new()
         });
-        let mut missing = Missing::in_text(&mut expander);
+        let mut missing =
+            Vec::from_iter(Missing::in_text(&mut expander).into_iter().map(|one| one.written_in(text)));
+        if !missing.is_empty() && !expander.is_exhausted() {
+            self.shapes.borrow_mut().extend(Shape::of(text, variables).map(|shape| (at, shape)));
+        }
         for (name, value) in expander.inserted.iter().skip(first) {
             if value.is_empty() {
                 self.findings.empty_variables.borrow_mut().insert((at, name.clone()));

@@ -26,6 +26,7 @@ use crate::objects::cluster_name;
 use crate::origins::Missing;
 use crate::relations::awaited_services;
 use crate::sections::{Services, read_sections};
+use crate::shape::Shape;
 use crate::stack::Stack;
 use crate::substitutions::Substitutions;
 use crate::variables::{Expander, Lookup};
@@ -52,6 +53,8 @@ struct Loader<'i> {
     incomplete_variables: RefCell<BTreeSet<String>>,
     /// What the text at each position lacks.
     missing: RefCell<BTreeMap<At, BTreeSet<Missing>>>,
+    /// Of the same texts.
+    shapes: RefCell<BTreeMap<At, Shape>>,
     /// By file and line: the special space that may explain an error there.
     odd_spaces: RefCell<BTreeMap<(usize, usize), Problem>>,
 }
@@ -84,6 +87,7 @@ pub fn read_stack_with(inputs: &Inputs<'_>, options: &Options) -> Result<Stack, 
         size: Cell::default(),
         incomplete_variables: options.incomplete_variables.clone().into(),
         missing: RefCell::default(),
+        shapes: RefCell::default(),
         odd_spaces: RefCell::default(),
     };
     let stack = loader.load();

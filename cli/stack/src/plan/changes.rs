@@ -3,7 +3,7 @@
 use super::gates::{keep_existing_steps, step_changes};
 use crate::dotenv::is_stray_variable;
 use crate::gate_labels::{take_canaries, take_steps};
-use crate::stack::DEFAULTS_LABEL;
+use crate::stack::{DEFAULTS_LABEL, FILES_LABEL};
 use crate::{IMAGE, route_labels};
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{replace, take};
@@ -301,6 +301,7 @@ pub fn comparable(spec: ServiceSpec) -> ServiceSpec {
     spec.name.clear();
     spec.labels.remove(IMAGE);
     spec.labels.remove(DEFAULTS_LABEL);
+    spec.labels.remove(FILES_LABEL);
     let container = &mut spec.task.container;
     container.secrets.iter_mut().for_each(|secret| secret.id.clear());
     container.configs.iter_mut().for_each(|config| config.id.clear());

@@ -8,10 +8,10 @@ pub use crate::client_path::{Anchor, ClientPath, IfMissing};
 pub use decide::{Circumstances, OnClient, OnNodes};
 pub use plan::{MountPlan, Outcome};
 pub use swarm_services::{InitialDirectory, Ownership};
-pub use volumes::{DeclaredVolume, ProjectVolumes, Subpaths};
+pub use volumes::{ProjectVolumes, Subpaths};
 
 use crate::stack::{Stack, StackService};
-use swarm_spec::{MountType, ServiceSpec};
+use swarm_spec::{MountType, ServiceSpec, is_within};
 
 /// One service's mount of a [`ClientPath`].
 #[derive(Debug, Clone, Copy)]
@@ -76,10 +76,31 @@ impl Stack {
         found
     }
 
+    /// The service, and those that share data with it, also through others.
+    pub fn sharing_with<'s>(&'s self, first: &'s StackService) -> Vec<&'s StackService> {
+        let mut others = Vec::from_iter(self.services.iter().filter(|other| other.name != first.name));
+        let mut pending = vec![first];
+        let mut found = Vec::new();
+        while let Some(service) = pending.pop() {
+            pending.extend(
+                others.extract_if(.., |other| writes_for(service, other) || writes_for(other, service)),
+            );
+            found.push(service);
+        }
+        found
+    }
+
     fn writes_to(&self, path: &ClientPath) -> bool {
         let mut mounts = self.services.iter().flat_map(|service| &service.spec.task.container.mounts);
         mounts.any(|mount| !mount.read_only && path.is_source_of(mount))
     }
+}
+
+/// True if `other` mounts some of the data of `service`.
+fn writes_for(service: &StackService, other: &StackService) -> bool {
+    let sources = || other.spec.task.container.mounts.iter().map(|mount| &mount.source);
+    let data = service.spec.task.data(&[]).into_iter().filter(|data| !data.source.is_empty());
+    data.into_iter().any(|data| sources().any(|source| is_within(source, &data.source)))
 }
 
 /// The way from `directory` to `path`, which is empty if they are the same. Both are names of [`ClientPath`]s.

@@ -139,7 +139,7 @@ impl<'j> Judged<'j> {
         } else if !is_whole && !has_it && volumes.subpaths == Subpaths::OnNoNode {
             Decision::Reject(format!(
                 "is a part of volume \"{volume}\", and mounting a part requires Docker 26; upgrade Docker on the nodes, or mount {root}; \
-                 for a separate volume with the files of this machine, {}",
+                 for a separate volume, put its files into that directory here, and {}",
                 import(&self.mount, &volumes.name(path))
             ))
         } else {

@@ -130,6 +130,20 @@ fn declared_backup_reaches_the_services_or_gets_a_note() {
     let (stack, plan) = World::default().deploy(&NESTED, declared);
     assert_eq!(stack.services[1].spec.labels["swarm.backup.shop_dir.data"], "@daily");
     assert_eq!(stack.notes, []);
-    assert!(plan.notes[1].text.contains("./data/photos is a part of volume \"shop_dir.data\""));
+    assert!(plan.notes[1].text.contains("./data/photos is backed up with the rest of ./data"));
     assert!(errors("services: {a: {image: a}}\nvolumes: {dir.data: {name: b}}").contains("only `x-backup`"));
+}
+
+#[test]
+fn backup_covers_its_path_however_that_is_divided() {
+    for (has_old_engines, key, expected) in [
+        (true, "dir.data", &["shop_dir.data", "shop_dir.data.photos"][..]),
+        (true, "dir.data.photos", &["shop_dir.data.photos"]),
+        (false, "dir.data.photos", &["shop_dir.data"]),
+    ] {
+        let declared = format!("volumes: {{{key}: {{x-backup: '@daily'}}}}");
+        let (stack, _) = World { has_old_engines, ..World::default() }.deploy(&WRITTEN, &declared);
+        let labels = stack.services[0].spec.labels.keys();
+        assert_eq!(Vec::from_iter(labels.filter_map(|key| key.strip_prefix("swarm.backup."))), expected);
+    }
 }

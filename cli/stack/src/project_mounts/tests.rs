@@ -125,3 +125,12 @@ fn paths_of_the_nodes_are_no_project_mounts() {
         assert!(stack(mount).project_mounts().is_empty(), "{mount}");
     }
 }
+
+#[test]
+fn services_share_data_through_a_third_one() {
+    let stack =
+        one("services: {a: {image: a, volumes: ['v:/v']}, b: {image: a, volumes: ['v:/v', './x:/x']}, \
+         c: {image: a, volumes: ['./x/y:/y:ro']}, d: {image: a, volumes: ['./z:/z']}}\nvolumes: {v: }");
+    let sharing = stack.sharing_with(&stack.services[2]);
+    assert_eq!(Vec::from_iter(sharing.iter().map(|service| &service.key)), ["c", "b", "a"]);
+}

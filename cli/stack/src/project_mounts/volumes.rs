@@ -2,12 +2,12 @@
 
 use super::plan::{MountPlan, Outcome};
 use super::{OnClient, ProjectMount, path_below};
+use crate::Problem;
 use crate::backups::{self, VolumeBackup};
+use crate::declared_volumes::is_mounted;
 use crate::fields::Findings;
 use crate::objects::with_namespace;
-use crate::scope::Scope;
-use crate::stack::{Stack, StackService};
-use crate::{At, Problem};
+use crate::stack::Stack;
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_services::{InitialDirectory, PROJECT_VOLUME_LABEL, project_volume_name, project_volume_path};
 use swarm_spec::path::from_root;
@@ -96,6 +96,22 @@ impl ProjectVolumes {
         holders.max_by_key(|(root, _)| root.len())
     }
 
+    /// By the volume's name. A backup covers the whole path for which it is `declared`, however that is divided into volumes.
+    fn backups<'b>(
+        &self,
+        declared: &BTreeMap<String, &'b VolumeBackup>,
+    ) -> BTreeMap<String, &'b VolumeBackup> {
+        let mut backups = BTreeMap::new();
+        for root in self.paths() {
+            let above = declared.iter().filter(|(path, _)| path_below(path, root).is_some());
+            let mut inside =
+                declared.iter().filter(|(path, _)| self.holding(path).is_some_and(|(own, _)| own == root));
+            let found = above.max_by_key(|(path, _)| path.len()).or_else(|| inside.next());
+            backups.extend(found.map(|(_, backup)| (self.name(root), *backup)));
+        }
+        backups
+    }
+
     /// As with a bind mount, the files of the image are hidden and not copied.
     fn mount(&self, path: &str, target: &str, read_only: bool) -> Option<Mount> {
         let (root, subpath) = self.holding(path)?;
@@ -117,64 +133,35 @@ impl ProjectVolumes {
     }
 }
 
-/// An entry of the top-level `volumes` that gives the volume of a directory its backups.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DeclaredVolume {
-    at: At,
-    pub name: String,
-    backup: Option<VolumeBackup>,
-}
-
-impl DeclaredVolume {
-    pub(crate) fn find(scope: &Scope<'_>, services: &[StackService], findings: &Findings) -> Vec<Self> {
-        let stack = scope.inputs.stack;
-        let mut found = Vec::new();
-        for (key, volume) in &scope.volumes {
-            let name = format!("{stack}_{key}");
-            if project_volume_path(stack, &name).is_none() || is_mounted(services, &volume.name) {
-                continue;
-            }
-            let driver = &volume.options.driver;
-            let is_plain = driver.name.is_empty() && driver.options.is_empty();
-            if volume.name != name || !is_plain || volume.options.labels != with_namespace([].into(), stack) {
-                let text = format!(
-                    "volume \"{key}\" stands for a directory of the project, and takes only `x-backup`; for other settings, mount a \
-                     named volume instead of the directory"
-                );
-                findings.error(volume.at, text);
-            }
-            found.push(Self { at: volume.at, name, backup: volume.backup.clone() });
-        }
-        found
-    }
-}
-
-fn is_mounted(services: &[StackService], volume: &str) -> bool {
-    services
-        .iter()
-        .flat_map(|service| &service.spec.task.container.mounts)
-        .any(|mount| mount.source == volume)
-}
-
 impl MountPlan {
     /// Replaces bind mounts with volumes, and adds the backups of those. Further problems and notes join those of the plan.
     pub fn mount_volumes(&mut self, stack: &mut Stack) {
         let mounts = stack.project_mounts();
         let added: Vec<(String, Mount)> =
             mounts.iter().flat_map(|mount| self.mounts_for(mount, &mounts)).collect();
+        let declared = stack.project_volumes.iter().filter_map(|volume| {
+            Some((project_volume_path(&self.volumes.stack, &volume.name)?, volume.backup.as_ref()?))
+        });
+        let declared = BTreeMap::from_iter(declared);
+        let backups = self.volumes.backups(&declared);
         let findings = Findings::default();
         for service in &mut stack.services {
             for (_, mount) in added.iter().filter(|(name, _)| *name == service.name) {
                 put(&mut service.spec.task.container.mounts, mount.clone());
             }
-            let declared = stack.project_volumes.iter();
-            let backups = declared.filter_map(|volume| Some((volume.name.as_str(), volume.backup.as_ref()?)));
-            backups::add_labels(&mut service.spec, backups, &findings);
+            backups::add_labels(
+                &mut service.spec,
+                backups.iter().map(|(name, backup)| (name.as_str(), *backup)),
+                &findings,
+            );
         }
         self.problems.extend(findings.errors.take());
-        let unused = stack.project_volumes.iter().filter(|volume| !is_mounted(&stack.services, &volume.name));
-        let unused: Vec<Problem> = unused.filter_map(|volume| self.note_unused(volume)).collect();
-        self.notes.extend(unused);
+        let specs = stack.services.iter().map(|service| &service.spec);
+        for (path, backup) in &declared {
+            if !backups.iter().any(|(name, used)| used == backup && is_mounted(specs.clone(), name)) {
+                self.notes.push(Problem::new(backup.at, self.why_unused(path)));
+            }
+        }
     }
 
     /// The volume at the mount's target, and those that are mounted into it. Each has the name of the service.
@@ -203,14 +190,13 @@ impl MountPlan {
         self.volumes.mount(root, &target, outer.is_read_only).filter(|_| !is_covered)
     }
 
-    fn note_unused(&self, volume: &DeclaredVolume) -> Option<Problem> {
-        let path =
-            project_volume_path(&self.volumes.stack, &volume.name).filter(|_| volume.backup.is_some())?;
-        let cause = match self.volumes.holding(&path).filter(|(_, rest)| !rest.is_empty()) {
-            Some((root, _)) => format!("{path} is a part of volume \"{}\"", self.volumes.name(root)),
-            None => format!("no service has {path} as a volume"),
-        };
-        Some(Problem::new(volume.at, format!("`x-backup` has no effect: {cause}")))
+    fn why_unused(&self, path: &str) -> String {
+        match self.volumes.holding(path).filter(|(_, rest)| !rest.is_empty()) {
+            Some((root, _)) => {
+                format!("this `x-backup` has no effect: {path} is backed up with the rest of {root}")
+            }
+            None => format!("`x-backup` has no effect: no service has {path} as a volume"),
+        }
     }
 }
 

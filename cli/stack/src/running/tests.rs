@@ -72,13 +72,18 @@ fn quotes_stay_only_in_a_stack_that_runs_with_them() {
 #[test]
 fn line_of_a_key_is_no_variable_and_is_not_printed() {
     let wrapped = format!("KEY={0}\n{0}\nthird1==\n", "aB".repeat(32));
-    for (lines, format) in
-        [(KEY, Some(EnvFileFormat::Docker)), (&wrapped, None), (&wrapped, Some(EnvFileFormat::Compose))]
-    {
+    for (lines, format) in [
+        (KEY, Some(EnvFileFormat::Docker)),
+        (&wrapped, None),
+        ("KEY=-----BEGIN K-----\nthird==\n-----END K-----", None),
+        ("KEY=\"-----BEGIN K-----\nab\nthird==", None),
+        (&wrapped, Some(EnvFileFormat::Compose)),
+    ] {
         let options = Options { env_file_format: format, ..Options::default() };
         let mut stack = load_with(&[("c.yml", WEB), ("e", lines)], &options).0.unwrap();
         let errors = keep_running_values("shop", &mut stack, &Deployed::default()).unwrap_err();
-        assert!(errors[0].text.starts_with(&cut_value("KEY")) && stack.notes.is_empty(), "{errors:?}");
+        assert!(errors[0].text.starts_with(&cut_value("KEY")), "{errors:?}");
+        assert!(!notes(&stack).concat().contains("third"));
         assert_eq!(stack.services[0].spec.task.container.env.len(), 1);
         assert!(
             read_docker_env(lines.as_bytes(), &|_| None).unwrap_err().text.starts_with(&cut_value("KEY"))
@@ -158,4 +163,36 @@ fn edited_default_and_new_variable_lose_nothing() {
     let deployed = cluster_with(old.clone());
     assert_eq!(spec_changes(&old.services[0].spec, &deployed.services["shop_web"].spec), []);
     assert_eq!(lost(&included("image: 'a:${X:-2}', environment: [A=$Y, Z]", None), &deployed), [""; 0]);
+}
+
+#[test]
+fn other_variable_may_change_beside_one_that_was_always_unset() {
+    let keys = "image: '${NO:-a.test}/a:$X', environment: ['A=${NO}/$X'], command: 'run $X ${NO}'";
+    assert_eq!(lost(&included(keys, Some("X=2")), &cluster_with(included(keys, Some("X=1")))), [""; 0]);
+    let mut unlabeled = cluster_with(included(keys, Some("X=1")));
+    unlabeled.services.values_mut().for_each(|known| drop(known.spec.labels.remove(DEFAULTS_LABEL)));
+    let found = lost(&included(keys, Some("X=2")), &unlabeled);
+    assert!(matches!(&found[..], [text] if text.contains("`command`")), "{found:?}");
+}
+
+#[test]
+fn missing_list_of_files_changes_no_service() {
+    let mut production = included("image: a, environment: [A=1]", None);
+    note_file_choice(&mut production, FileChoice::Variable, &BTreeMap::new());
+    let deployed = cluster_with(production);
+    for (keys, choice, count) in [
+        ("image: a", FileChoice::Default, 1),
+        ("image: a", FileChoice::Flag, 0),
+        ("image: a, environment: [A=1]", FileChoice::Default, 0),
+    ] {
+        let mut stack = included(keys, None);
+        note_file_choice(&mut stack, choice, &deployed.services);
+        assert_eq!(lost(&stack, &deployed).len(), count, "{keys} {choice:?}");
+    }
+}
+
+#[test]
+fn renamed_service_loses_no_running_value() {
+    let renamed = read(&[("c.yml", "services: {app: {image: a, environment: {A: $UNSET}}}")]);
+    assert_eq!(["A=1", "B=1"].map(|entry| lost(&renamed, &running(&[entry])).len()), [1, 0]);
 }

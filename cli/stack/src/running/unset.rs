@@ -1,13 +1,14 @@
 //! Finds the running values that a deploy would lose because a variable is not set, as on a machine without `.env`.
 //!
 //! A setting that uses an unset variable must not change. That alone would also reject an edit from `${TAG:-1}` to `${TAG:-2}`, so a label
-//! of the service lists what it was last deployed without. The label is never a reason for an update, and a service without it is protected.
+//! of the service lists what it was last deployed without. The label is never a reason for an update, and a service without it is
+//! judged by the shape of the running text.
 
 use super::variables;
 use crate::dotenv::is_stray_variable;
 use crate::origins::{Gap, Missing, Setting};
 use crate::plan::{Change, Comparison, Deployed, DeployedService, spec_changes};
-use crate::stack::DEFAULTS_LABEL;
+use crate::stack::{DEFAULTS_LABEL, IMAGE};
 use crate::{ImageSource, Problem, Stack, StackService};
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_spec::ServiceSpec;
@@ -21,6 +22,7 @@ pub struct LostValue {
 impl Missing {
     fn name(&self) -> &str {
         let (Self::Variable(name)
+        | Self::BracedVariable(name)
         | Self::VariableWithDefault(name)
         | Self::PartOfVariable(name)
         | Self::EnvFile(name)) = self;
@@ -34,7 +36,7 @@ impl Missing {
 
     fn describe(&self) -> String {
         match self {
-            Self::Variable(name) => format!("variable \"{name}\" is not set"),
+            Self::Variable(name) | Self::BracedVariable(name) => format!("variable \"{name}\" is not set"),
             Self::VariableWithDefault(name) => {
                 format!("variable \"{name}\" is not set and falls back to its default")
             }
@@ -63,14 +65,20 @@ pub fn lost_values(name: &str, stack: &Stack, deployed: &Deployed, allowed: &[St
     let is_allowed =
         |name: &str| allowed.iter().any(|one| one.trim_start_matches("./") == name.trim_start_matches("./"));
     let mut lost = BTreeMap::new();
-    for service in &stack.services {
-        let known = deployed.services.get(&service.name).filter(|known| known.stack() == Some(name));
-        let origins = stack.origins.get(&service.key).filter(|origins| !origins.gaps.is_empty());
-        let Some((known, origins)) = known.zip(origins) else { continue };
+    for (service, known) in with_predecessors(name, stack, deployed) {
+        let Some(origins) = stack.origins.get(&service.key).filter(|origins| !origins.gaps.is_empty()) else {
+            continue;
+        };
+        // Nothing but a variable's name shows that a new service continues another one.
+        let applies =
+            |gap: &&Gap| known.spec.name == service.name || matches!(gap.setting, Setting::Variable(_));
         let recorded = recorded_defaults(&known.spec);
         let update = Update::new(stack, deployed, service, known);
-        for Gap { at, missing, setting } in &origins.gaps {
-            let was_missing = missing.recorded_name().is_some_and(|name| recorded.contains(name));
+        for Gap { at, missing, setting, shape } in origins.gaps.iter().filter(applies) {
+            let was_missing = missing.recorded_name().is_some_and(|name| recorded.contains(name))
+                || shape
+                    .as_ref()
+                    .is_some_and(|shape| texts(&known.spec, setting).iter().any(|text| shape.matches(text)));
             if !was_missing
                 && !is_allowed(missing.name())
                 && let Some(what) = update.changed(setting)
@@ -88,6 +96,43 @@ pub fn lost_values(name: &str, stack: &Stack, deployed: &Deployed, allowed: &[St
         Vec::from_iter(lost.into_iter().map(|(name, problem)| LostValue { name: name.into(), problem }));
     lost.sort_by_key(|one| one.problem.at);
     lost
+}
+
+/// Each service with its running self. A new one may have been renamed, so it comes with each service that has left the files.
+fn with_predecessors<'p>(
+    name: &str,
+    stack: &'p Stack,
+    deployed: &'p Deployed,
+) -> Vec<(&'p StackService, &'p DeployedService)> {
+    let running =
+        BTreeMap::from_iter(deployed.services.iter().filter(|(_, known)| known.stack() == Some(name)));
+    let listed = BTreeSet::from_iter(
+        stack.services.iter().map(|service| &service.name).chain(&stack.inactive_services),
+    );
+    let orphans =
+        Vec::from_iter(running.iter().filter(|(name, _)| !listed.contains(*name)).map(|(_, known)| *known));
+    let mut pairs = Vec::new();
+    for service in &stack.services {
+        let own = running.get(&service.name).map(std::slice::from_ref);
+        pairs.extend(own.unwrap_or(&orphans).iter().map(|known| (service, *known)));
+    }
+    pairs
+}
+
+/// The ways in which a file can have written a running setting. Empty if the spec does not keep its text.
+fn texts(spec: &ServiceSpec, setting: &Setting) -> Vec<String> {
+    let container = &spec.task.container;
+    let pair = |name: &String, value: Option<&str>| {
+        value.map(|value| vec![value.to_owned(), format!("{name}={value}")])
+    };
+    let found = match setting {
+        Setting::Variable(name) => pair(name, variables(spec).get(name.as_str()).copied()),
+        Setting::ContainerLabel(name) => pair(name, container.labels.get(name).map(String::as_str)),
+        Setting::ServiceLabel(name) => pair(name, spec.labels.get(name).map(String::as_str)),
+        Setting::Key(key) if key == "image" => spec.labels.get(IMAGE).map(|image| vec![image.clone()]),
+        Setting::Key(_) | Setting::OtherVariables { .. } | Setting::Data(_) | Setting::Any => None,
+    };
+    found.unwrap_or_default()
 }
 
 fn recorded_defaults(spec: &ServiceSpec) -> BTreeSet<String> {
@@ -148,6 +193,7 @@ impl<'u> Update<'u> {
                 let known = self.deployed.files.get(&(file.kind, file.name.clone()))?;
                 (known.data == Comparison::Different).then(|| format!("{} \"{}\"", file.kind, file.name))
             }
+            Setting::Any => (!self.changes.is_empty()).then(|| "the settings".into()),
             Setting::Key(key) => {
                 self.changes.iter().any(|change| is_change_of(key, change)).then(|| format!("`{key}`"))
             }

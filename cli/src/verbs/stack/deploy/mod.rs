@@ -117,7 +117,7 @@ impl<'d> Deploy<'d> {
         expand_short_images(client, &mut stack).await?;
         let logins = if args.with_registry_auth { read_logins(&stack)? } else { ServiceLogins::new() };
         keep_current_images(&mut stack, &cluster)?;
-        values::check_unset(client, args, &cluster, &mut stack).await?;
+        values::check_unset(client, args, &cluster, &mut stack, stack_files.choice).await?;
         let has_builds = !stack.builds.is_empty();
         if has_builds || stack.services.iter().any(|service| ImageRef::is_meant_by(&service.image)) {
             level::require(client, IMAGES_LEVEL, "deploying images without a registry").await?;

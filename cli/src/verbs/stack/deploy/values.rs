@@ -12,7 +12,9 @@ use swarm_model::SLOTS_LEVEL;
 use swarm_proto::v1::VolumeStatus;
 use swarm_stack::Stack;
 use swarm_stack::plan::Deployed;
-use swarm_stack::running::{keep_running_values, lost_values, record_defaults, removed_quotes_warning};
+use swarm_stack::running::{
+    FileChoice, keep_running_values, lost_values, note_file_choice, record_defaults, removed_quotes_warning,
+};
 
 pub async fn keep_quotes(
     client: &Client,
@@ -47,7 +49,9 @@ pub async fn check_unset(
     args: &DeployArgs,
     cluster: &Cluster,
     stack: &mut Stack,
+    choice: FileChoice,
 ) -> Result<(), CliError> {
+    note_file_choice(stack, choice, &deployed::services(cluster)?);
     if !stack.has_gaps() {
         return Ok(());
     }

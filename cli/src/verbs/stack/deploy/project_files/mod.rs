@@ -12,7 +12,7 @@ use crate::error::CliError;
 use crate::stdio::say;
 use crate::verbs::service::spec_of;
 use crate::verbs::stack::cluster::Cluster;
-use crate::verbs::stack::problems::report;
+use crate::verbs::stack::problems::{notes_of, report};
 use node_paths::NodePaths;
 use on_client::look_at;
 use std::collections::BTreeMap;
@@ -61,13 +61,11 @@ pub async fn pack(
     let shipment = surroundings.ship(stack, &mut plan);
     if !plan.problems.is_empty() {
         plan.problems.sort();
-        plan.problems.dedup();
         let kind = if surroundings.is_deployer { CliError::NotPermitted } else { CliError::Failed };
         return Err(report(kind, &stack.sources, &plan.problems));
     }
     plan.notes.sort();
-    plan.notes.dedup();
-    plan.notes.iter().for_each(|note| say(&format!("note: {}", Stack::show(&stack.sources, note))));
+    notes_of(&stack.sources, &plan.notes).for_each(|note| say(&note));
     shipment.replace_mounts(stack);
     Ok(shipment)
 }
@@ -85,7 +83,7 @@ impl Surroundings<'_> {
         let mut plan = if self.level >= PROJECT_VOLUMES_LEVEL {
             let volumes = StackVolumes::read(self.client, self.name, &nodes).await?;
             let import =
-                |mount: &ProjectMount<'_>, volume: &str| self.advise(&volumes.import(mount, volume, &mounts));
+                |mount: &ProjectMount<'_>, volume: &str| self.advise(&volumes.import(mount, volume, stack));
             MountPlan::new(judged, volumes.of_project(self.deployed.values(), &listed), &import)
         } else {
             MountPlan::new(judged, ProjectVolumes::unsupported(self.name), &|_, _| String::new())

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::{Constraint, Node, NodeId, NodeState, PROJECT_FILES_LEVEL};
 use swarm_proto::v1::control_client::ControlClient;
 use swarm_proto::v1::{self, answer, question};
+use swarm_stack::StackService;
 use swarm_stack::project_mounts::{OnNodes, ProjectMount};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
@@ -51,13 +52,13 @@ impl<'n> NodePaths<'n> {
     }
 
     fn allowed(&self, mount: &ProjectMount<'_>) -> impl Iterator<Item = &Node> {
-        self.nodes.iter().filter(|node| allows(mount, node))
+        self.nodes.iter().filter(|node| allows(mount.service, node))
     }
 }
 
-/// True if the constraints of the mount's service allow the node.
-pub fn allows(mount: &ProjectMount<'_>, node: &Node) -> bool {
-    let texts = &mount.service.spec.task.placement.constraints;
+/// True if the constraints of the service allow the node.
+pub fn allows(service: &StackService, node: &Node) -> bool {
+    let texts = &service.spec.task.placement.constraints;
     texts.iter().filter_map(|text| text.parse::<Constraint>().ok()).all(|constraint| constraint.allows(node))
 }
 

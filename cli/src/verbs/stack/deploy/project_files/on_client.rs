@@ -25,7 +25,10 @@ pub fn look_at(path: &str) -> OnClient {
 /// `None` if there is a file.
 fn empty_directories(root: &Path, found: &Metadata) -> Option<Vec<InitialDirectory>> {
     let mut listed = Vec::new();
-    let mut pending = vec![describe(String::new(), found)];
+    // With sudo, or in CI, the checkout belongs to another user than this process.
+    let parent = root.ancestors().nth(1).and_then(|parent| parent.metadata().ok());
+    let clients = [Some(nix::unistd::geteuid().as_raw()), parent.map(|parent| parent.uid())];
+    let mut pending = vec![describe(String::new(), found, clients)];
     while let Some(directory) = pending.pop() {
         for entry in fs::read_dir(root.join(&directory.path)).ok()? {
             let entry = entry.ok()?;
@@ -33,7 +36,11 @@ fn empty_directories(root: &Path, found: &Metadata) -> Option<Vec<InitialDirecto
             // A node would expand a placeholder in the label.
             let name = entry.file_name().into_string().ok().filter(|name| !name.contains("{{"))?;
             if found.is_dir() && listed.len() + pending.len() + 1 < MAX_EMPTY_DIRECTORIES {
-                pending.push(describe(Path::new(&directory.path).join(name).to_str()?.into(), &found));
+                pending.push(describe(
+                    Path::new(&directory.path).join(name).to_str()?.into(),
+                    &found,
+                    clients,
+                ));
             } else if !(found.is_file() && PLACEHOLDERS.contains(&name.as_str())) {
                 return None;
             }
@@ -44,9 +51,9 @@ fn empty_directories(root: &Path, found: &Metadata) -> Option<Vec<InitialDirecto
     Some(listed)
 }
 
-fn describe(path: String, found: &Metadata) -> InitialDirectory {
+fn describe(path: String, found: &Metadata, clients: [Option<u32>; 2]) -> InitialDirectory {
     let ownership = Ownership { uid: found.uid(), gid: found.gid(), mode: found.mode() & 0o777 };
-    InitialDirectory { path, ownership, is_clients: found.uid() == nix::unistd::geteuid().as_raw() }
+    InitialDirectory { path, ownership, is_clients: clients.contains(&Some(found.uid())) }
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use swarm_model::{Node, NodeState, shell_word, short_name};
 use swarm_proto::v1::{self, VolumeStatus};
 use swarm_spec::ServiceSpec;
+use swarm_stack::Stack;
 use swarm_stack::project_mounts::{ProjectMount, ProjectVolumes, Subpaths};
 
 pub struct StackVolumes<'s> {
@@ -36,9 +37,9 @@ impl<'s> StackVolumes<'s> {
         ProjectVolumes::existing(self.stack, names, deployed, subpaths)
     }
 
-    /// The arguments of `swarmctl`. `all`: the mounts of the stack.
-    pub fn import(&self, mount: &ProjectMount<'_>, volume: &str, all: &[ProjectMount<'_>]) -> String {
-        let node = self.node_for(mount, all).map_or("NODE".into(), |node| shell_word(&node.hostname));
+    /// The arguments of `swarmctl`.
+    pub fn import(&self, mount: &ProjectMount<'_>, volume: &str, stack: &Stack) -> String {
+        let node = self.node_for(mount, stack).map_or("NODE".into(), |node| shell_word(&node.hostname));
         format!(
             "volume import --node {node} --stack {} {volume} {}",
             self.stack,
@@ -46,13 +47,13 @@ impl<'s> StackVolumes<'s> {
         )
     }
 
-    /// A service may mount other volumes too, so it prefers the node that has those, and then the same one for each directory.
-    fn node_for(&self, mount: &ProjectMount<'_>, all: &[ProjectMount<'_>]) -> Option<&Node> {
-        let users: Vec<_> = all.iter().filter(|other| other.path.name == mount.path.name).collect();
-        let mounts = users.iter().flat_map(|user| &user.service.spec.task.container.mounts);
-        let sources: BTreeSet<&String> = mounts.map(|mount| &mount.source).collect();
+    /// Linked services need one node. So this prefers the node with their volumes, and otherwise the same one for all directories.
+    fn node_for(&self, mount: &ProjectMount<'_>, stack: &Stack) -> Option<&Node> {
+        let users = stack.sharing_with(mount.service);
+        let sources: BTreeSet<String> =
+            users.iter().flat_map(|user| user.spec.task.local_volumes()).collect();
         let is_linked = |volume: &&v1::Volume| {
-            sources.contains(&volume.name) || users.iter().any(|user| user.service.name == volume.service)
+            sources.contains(&volume.name) || users.iter().any(|user| user.name == volume.service)
         };
         let is_on = |volume: &v1::Volume, node: &Node| volume.node == node.id.as_str();
         let lacks_linked = |node| !self.recorded.iter().filter(is_linked).any(|volume| is_on(volume, node));
