@@ -23,7 +23,7 @@ pub struct ClientPath {
     pub if_missing: IfMissing,
 }
 
-/// What the stack file says about a path that does not exist.
+/// The meaning of a source that does not exist on the client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IfMissing {
     /// It is to be created as a directory.

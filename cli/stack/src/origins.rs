@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 pub const USE_COMPOSE: &str =
     "add `x-env-file-format: compose` to the stack file, or use `--env-file-format compose`";
 
-/// What the spec of a service does not tell about its values.
+/// The quoted values and unset variables of a service, which its spec does not show.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Origins {
     pub env_values: Vec<EnvValue>,
@@ -26,7 +26,7 @@ pub struct EnvValue {
     pub literal: Option<String>,
     /// `value` is only the first of several lines.
     pub is_cut: bool,
-    /// What Docker's client makes of the other lines, as `NAME=VALUE`.
+    /// The variables that Docker's client reads from the other lines, as `NAME=VALUE`.
     pub stray_variables: Vec<String>,
 }
 
@@ -79,7 +79,7 @@ impl Gap {
 }
 
 impl Missing {
-    /// What the text that was expanded last lacks. The caller must take `expander.unset` afterward.
+    /// The unset variables of the text that was expanded last. The caller must take `expander.unset` afterward.
     pub(crate) fn in_text(expander: &mut Expander) -> Vec<Self> {
         let defaulted = std::mem::take(&mut expander.defaulted).into_iter().map(Self::VariableWithDefault);
         expander.unset.iter().cloned().map(Self::Variable).chain(defaulted).collect()

@@ -40,7 +40,7 @@ struct Parsed {
     differences: BTreeMap<usize, String>,
 }
 
-/// What the files of one service have.
+/// The values from one service's env or label files.
 #[derive(Default)]
 struct Values {
     by_name: BTreeMap<String, FileValue>,

@@ -12,7 +12,7 @@ pub struct Line {
     pub line: usize,
     pub key: String,
     pub value: String,
-    /// What Docker's client reads, if [`Reading::remove_quotes`] has replaced it.
+    /// The value as Docker's client reads it, if [`Reading::remove_quotes`] has replaced it.
     pub literal: Option<String>,
     /// The value has several lines, and only the first was read.
     pub is_cut: bool,

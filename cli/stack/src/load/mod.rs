@@ -51,9 +51,9 @@ struct Loader<'i> {
     size: Cell<Size>,
     /// The variables whose values refer to an unset variable, from `options` and from the env files of includes.
     incomplete_variables: RefCell<BTreeSet<String>>,
-    /// What the text at each position lacks.
+    /// The unset variables in the text at each position.
     missing: RefCell<BTreeMap<At, BTreeSet<Missing>>>,
-    /// Of the same texts.
+    /// The shape of each text that has an unset variable.
     shapes: RefCell<BTreeMap<At, Shape>>,
     /// By file and line: the special space that may explain an error there.
     odd_spaces: RefCell<BTreeMap<(usize, usize), Problem>>,

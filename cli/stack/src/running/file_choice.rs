@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 pub const COMPOSE_FILE: &str = "COMPOSE_FILE";
 
-/// What has chosen the stack's files.
+/// The source of the list of stack files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileChoice {
     Flag,

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarm_spec::ServiceSpec;
 
 pub struct LostValue {
-    /// Of the variable or file that is missing.
+    /// The name of the missing variable or file.
     pub name: String,
     pub problem: Problem,
 }

@@ -70,29 +70,30 @@ impl<'a> Group<'a> {
 
     /// True if the node could run the whole group, if it ran nothing else.
     pub fn fits(&self, node: &Node) -> bool {
-        node.engine
-            .as_ref()
-            .zip(self.demand())
-            .is_some_and(|(engine, demand)| engine.resources.contains(&demand.reserved))
+        node.engine.as_ref().is_some_and(|engine| engine.resources.contains(&self.reserved()))
     }
 
     /// The spec of one task that needs the reservations and host ports of the whole group.
     pub fn demand(&self) -> Option<StoredSpec> {
-        let mut demand = StoredSpec {
+        Some(StoredSpec {
             networks: Vec::new(),
             placement: PlacementRules::default(),
-            reserved: Resources::default(),
+            reserved: self.reserved(),
             ports: self.specs().flat_map(StoredSpec::host_ports).copied().collect(),
             ..self.specs().next()?.clone()
-        };
+        })
+    }
+
+    fn reserved(&self) -> Resources {
+        let mut reserved = Resources::default();
         for spec in self.specs() {
             let tasks = u64::from(concurrent_tasks(spec));
-            demand.reserved = demand.reserved.plus(Resources {
+            reserved = reserved.plus(Resources {
                 nano_cpus: spec.reserved.nano_cpus.saturating_mul(tasks),
                 memory_bytes: spec.reserved.memory_bytes.saturating_mul(tasks),
             });
         }
-        Some(demand)
+        reserved
     }
 }
 
@@ -109,7 +110,7 @@ impl<'a> Member<'a> {
         self.tasks(state).into_iter().filter(|task| task.is_live() && has_files(task)).map(|task| task.node)
     }
 
-    /// Its tasks, including those that have ended, without those from before it had its directories.
+    /// The tasks of the versions that mount its directories, including tasks that have ended.
     pub fn tasks(&self, state: &'a State) -> Vec<&'a Task> {
         let Some(service) = state.service_named(&self.service.spec.name) else { return Vec::new() };
         let versions = service.versions().filter(|(_, spec)| self.service.continues(spec));

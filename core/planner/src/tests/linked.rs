@@ -181,7 +181,7 @@ fn new_task_waits_while_the_node_of_its_group_is_paused_or_full() {
 }
 
 #[test]
-fn split_group_is_reported_and_an_update_moves_only_a_task_without_host_files() {
+fn update_reunites_a_split_group_unless_the_task_has_host_files() {
     let web = proxy(&[SOCKET, "/mnt/uploads:/uploads", "data:/data"]);
     for (mount, expected) in [("/etc/localtime:/t", "h0"), ("/mnt/uploads/a:/a:ro", "h1")] {
         let mut cluster = Cluster::with_services([web.clone(), on("h1", service("shop_worker", &[mount]))]);

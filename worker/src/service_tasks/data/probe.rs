@@ -114,7 +114,7 @@ impl HostPath {
     }
 }
 
-fn is_empty(directory: &File) -> Result<bool, Errno> {
+pub(super) fn is_empty(directory: &File) -> Result<bool, Errno> {
     let entries = Dir::new(openat(directory, ".", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())?)?;
     for entry in entries {
         if !matches!(entry?.file_name().to_bytes(), b"." | b"..") {

@@ -1,9 +1,10 @@
 //! Creates the directories of a task's project volumes, and lets its container write to them. `swarm_services::ProjectVolumeMount` and
 //! `Ownership` decide. Containers control these files, so no symbolic link is followed.
 
+use super::probe::is_empty;
 use crate::service_tasks::file_access;
 use crate::service_tasks::start::StartError;
-use rustix::fs::{Dir, Mode, mkdirat};
+use rustix::fs::{Mode, mkdirat};
 use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
@@ -112,9 +113,7 @@ impl Volume {
     }
 
     fn is_new(&self) -> io::Result<bool> {
-        // Each directory lists `.` and `..`.
-        let is_empty = Dir::read_from(&self.root)?.nth(2).is_none();
-        Ok(is_empty && self.ownership(&self.root)? == Some(Ownership::OF_ENGINE))
+        Ok(is_empty(&self.root)? && self.ownership(&self.root)? == Some(Ownership::OF_ENGINE))
     }
 
     /// `None` if the path is missing, or leads through a file or a link.

@@ -46,6 +46,7 @@ use std::collections::BTreeMap;
 use swarm_model::{BACKUPS_LEVEL, IMAGES_LEVEL, ImageRef, RELEASES_LEVEL};
 use swarm_spec::{MountType, image};
 use swarm_stack::plan::{Comparison, Deployed, object_conflicts};
+use swarm_stack::running::note_file_choice;
 use swarm_stack::{BuildOptions, ImageSource, Stack};
 
 /// Registry logins as in `X-Registry-Auth`, by the name of the service. Empty without `--with-registry-auth`.
@@ -101,7 +102,8 @@ impl<'d> Deploy<'d> {
         if !reasons.is_empty() {
             stack = stack_files.read(&args.stack, BuildOptions { reasons, ..build_choice::options(args) })?;
         }
-        values::keep_quotes(client, &args.stack, &cluster, &mut stack).await?;
+        let running = Deployed { services: deployed::services(&cluster)?, ..Deployed::default() };
+        values::keep_quotes(client, &args.stack, &running, &mut stack).await?;
         notes(&stack).for_each(|note| invocation.say_once(&note));
         build_choice::warn_about_unused_flags(&stack, args);
         check_scope(client, &args.stack, &stack, &cluster).await?;
@@ -117,7 +119,8 @@ impl<'d> Deploy<'d> {
         expand_short_images(client, &mut stack).await?;
         let logins = if args.with_registry_auth { read_logins(&stack)? } else { ServiceLogins::new() };
         keep_current_images(&mut stack, &cluster)?;
-        values::check_unset(client, args, &cluster, &mut stack, stack_files.choice).await?;
+        note_file_choice(&mut stack, stack_files.choice, &running.services);
+        values::check_unset(client, args, &cluster, &mut stack).await?;
         let has_builds = !stack.builds.is_empty();
         if has_builds || stack.services.iter().any(|service| ImageRef::is_meant_by(&service.image)) {
             level::require(client, IMAGES_LEVEL, "deploying images without a registry").await?;

@@ -12,23 +12,21 @@ use swarm_model::SLOTS_LEVEL;
 use swarm_proto::v1::VolumeStatus;
 use swarm_stack::Stack;
 use swarm_stack::plan::Deployed;
-use swarm_stack::running::{
-    FileChoice, keep_running_values, lost_values, note_file_choice, record_defaults, removed_quotes_warning,
-};
+use swarm_stack::running::{keep_running_values, lost_values, record_defaults, removed_quotes_warning};
 
+/// `deployed` needs only the services.
 pub async fn keep_quotes(
     client: &Client,
     name: &str,
-    cluster: &Cluster,
+    deployed: &Deployed,
     stack: &mut Stack,
 ) -> Result<(), CliError> {
-    let deployed = Deployed { services: deployed::services(cluster)?, ..Deployed::default() };
-    if let Some(warning) = removed_quotes_warning(name, stack, &deployed)
+    if let Some(warning) = removed_quotes_warning(name, stack, deployed)
         && has_earlier_data(client, stack).await?
     {
         print_warnings(&[Stack::show(&stack.sources, &warning)]);
     }
-    keep_running_values(name, stack, &deployed).map_err(|cut| report(CliError::Failed, &stack.sources, &cut))
+    keep_running_values(name, stack, deployed).map_err(|cut| report(CliError::Failed, &stack.sources, &cut))
 }
 
 async fn has_earlier_data(client: &Client, stack: &Stack) -> Result<bool, CliError> {
@@ -49,9 +47,7 @@ pub async fn check_unset(
     args: &DeployArgs,
     cluster: &Cluster,
     stack: &mut Stack,
-    choice: FileChoice,
 ) -> Result<(), CliError> {
-    note_file_choice(stack, choice, &deployed::services(cluster)?);
     if !stack.has_gaps() {
         return Ok(());
     }

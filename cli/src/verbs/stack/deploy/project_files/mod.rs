@@ -23,7 +23,7 @@ use swarm_stack::project_mounts::{Anchor, Circumstances, MountPlan, Outcome, Pro
 use swarm_stack::{Problem, Stack};
 use volumes::StackVolumes;
 
-/// What the decisions about the mounts of a stack depend on.
+/// The client, cluster and running services by which a stack's mounts are judged.
 struct Surroundings<'s> {
     client: &'s Client,
     target: &'s Target,
