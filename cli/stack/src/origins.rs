@@ -13,6 +13,15 @@ pub const USE_COMPOSE: &str =
 pub struct Origins {
     pub env_values: Vec<EnvValue>,
     pub gaps: Vec<Gap>,
+    pub build: BuildInputs,
+}
+
+/// The variables in those keys of `build` that shape the image.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct BuildInputs {
+    /// Those that have a value.
+    pub variables: BTreeSet<String>,
+    pub gaps: Vec<Gap>,
 }
 
 /// A value of an `env_file` that is in quotes or has several lines.
@@ -55,6 +64,7 @@ pub enum Setting {
     Data(At),
     /// Any other key of the service or of its `deploy`.
     Key(String),
+    Build,
     Any,
 }
 
@@ -79,6 +89,15 @@ impl Gap {
 }
 
 impl Missing {
+    pub(crate) fn name(&self) -> &str {
+        let (Self::Variable(name)
+        | Self::BracedVariable(name)
+        | Self::VariableWithDefault(name)
+        | Self::PartOfVariable(name)
+        | Self::EnvFile(name)) = self;
+        name
+    }
+
     /// The unset variables of the text that was expanded last. The caller must take `expander.unset` afterward.
     pub(crate) fn in_text(expander: &mut Expander) -> Vec<Self> {
         let defaulted = std::mem::take(&mut expander.defaulted).into_iter().map(Self::VariableWithDefault);

@@ -86,6 +86,8 @@ pub const IMAGE: &str = "com.docker.stack.image";
 pub const DEFAULTS_LABEL: &str = "swarmd.defaults";
 /// The label of a service whose files `COMPOSE_FILE` has chosen.
 pub const FILES_LABEL: &str = "swarmd.files";
+/// The label with the names of the variables from which the image was built, as a JSON list.
+pub const BUILD_VARIABLES_LABEL: &str = "swarmd.build-variables";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Stack {

@@ -67,7 +67,7 @@ pub fn select_builds<'s>(
     (selection.builds, names)
 }
 
-fn is_predefined_argument(name: &str) -> bool {
+pub fn is_predefined_argument(name: &str) -> bool {
     name == "SOURCE_DATE_EPOCH"
         || name.starts_with("BUILDKIT_")
         || name.to_ascii_uppercase().ends_with("_PROXY")

@@ -147,7 +147,7 @@ impl Values {
                 env_values.push(EnvValue { at, key, value, literal, is_cut, stray_variables });
             }
         }
-        Origins { env_values, gaps: self.gaps }
+        Origins { env_values, gaps: self.gaps, ..Origins::default() }
     }
 }
 

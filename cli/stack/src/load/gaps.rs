@@ -1,8 +1,9 @@
 //! Finds the settings of a service that use an unset variable.
 
 use super::Loader;
+use crate::build_sections::is_predefined_argument;
 use crate::merge::pairs_to_map;
-use crate::origins::{Gap, Missing, Setting};
+use crate::origins::{BuildInputs, Gap, Missing, Setting};
 use crate::yaml::{Entry, Node, Value};
 
 impl Loader<'_> {
@@ -21,13 +22,44 @@ impl Loader<'_> {
                 "volumes" | "networks" | "secrets" | "configs" => {
                     self.add_for_objects(key, node, root, &mut gaps)
                 }
-                // The cluster does not know the inputs of a build, and extensions have no effect.
+                // `build_inputs` covers the build, and extensions have no effect.
                 "build" => {}
                 _ if key.starts_with("x-") && key != "x-ports" => {}
                 _ => self.add(node, &Setting::Key(key.clone()), &mut gaps),
             }
         }
         gaps
+    }
+
+    pub(super) fn build_inputs(&self, service: &Node) -> BuildInputs {
+        let mut inputs = BuildInputs::default();
+        let Some(build) = service.get("build") else { return inputs };
+        let contexts = build.get("additional_contexts").into_iter();
+        let contexts = contexts
+            .flat_map(|node| node.items().iter().chain(entries(node).iter().map(|entry| &entry.node)));
+        let texts = ["context", "dockerfile", "dockerfile_inline", "target"].map(|key| build.get(key));
+        let short_form = build.as_text().map(|_| build);
+        for node in texts.into_iter().flatten().chain(short_form).chain(contexts) {
+            self.add_input(node, &mut inputs);
+        }
+        let counts = |arg: &&Entry| {
+            !is_predefined_argument(&arg.key) && !self.options.build.args.contains_key(&arg.key)
+        };
+        for Entry { key, at, node } in
+            build.get("args").map(entries).unwrap_or_default().iter().filter(counts)
+        {
+            self.add_input(node, &mut inputs);
+            inputs.variables.extend(self.present.borrow().get(at).into_iter().flatten().cloned());
+            if node.value == Value::Null {
+                inputs.gaps.push(Gap::new(*at, Missing::Variable(key.trim().into()), Setting::Build));
+            }
+        }
+        inputs
+    }
+
+    fn add_input(&self, text: &Node, inputs: &mut BuildInputs) {
+        self.add(text, &Setting::Build, &mut inputs.gaps);
+        inputs.variables.extend(self.present.borrow().get(&text.at).into_iter().flatten().cloned());
     }
 
     fn add_for_deploy(&self, deploy: &Node, gaps: &mut Vec<Gap>) {

@@ -47,10 +47,11 @@ impl Loader<'_> {
             return String::new();
         }
         let first = expander.inserted.len();
-        let expanded = expander.expand(text, variables).unwrap_or_else(|error| {
-            self.findings.error(at, error);
-            String::new()
-        });
+        let expanded =
+            expander.expand(text, &|name| self.noted(at, name, variables)).unwrap_or_else(|error| {
+                self.findings.error(at, error);
+                String::new()
+            });
         let mut missing =
             Vec::from_iter(Missing::in_text(&mut expander).into_iter().map(|one| one.written_in(text)));
         if !missing.is_empty() && !expander.is_exhausted() {
@@ -113,12 +114,21 @@ impl Loader<'_> {
         }
     }
 
+    /// Returns a variable's value, and records that the position `at` uses it.
+    fn noted(&self, at: At, name: &str, variables: Lookup<'_>) -> Option<String> {
+        let value = variables(name)?;
+        if !value.is_empty() && !self.incomplete_variables.borrow().contains(name) {
+            self.present.borrow_mut().entry(at).or_default().insert(name.into());
+        }
+        Some(value)
+    }
+
     fn look_up(&self, at: At, name: &str, variables: Lookup<'_>) -> Option<String> {
         let mut expander = self.expander.borrow_mut();
         if expander.is_exhausted() {
             return None;
         }
-        expander.look_up(name, variables).unwrap_or_else(|error| {
+        expander.look_up(name, &|name| self.noted(at, name, variables)).unwrap_or_else(|error| {
             self.findings.error(at, error);
             None
         })

@@ -53,6 +53,8 @@ struct Loader<'i> {
     incomplete_variables: RefCell<BTreeSet<String>>,
     /// The unset variables in the text at each position.
     missing: RefCell<BTreeMap<At, BTreeSet<Missing>>>,
+    /// The variables with a value in the text or name at each position.
+    present: RefCell<BTreeMap<At, BTreeSet<String>>>,
     /// The shape of each text that has an unset variable.
     shapes: RefCell<BTreeMap<At, Shape>>,
     /// By file and line: the special space that may explain an error there.
@@ -87,6 +89,7 @@ pub fn read_stack_with(inputs: &Inputs<'_>, options: &Options) -> Result<Stack, 
         size: Cell::default(),
         incomplete_variables: options.incomplete_variables.clone().into(),
         missing: RefCell::default(),
+        present: RefCell::default(),
         shapes: RefCell::default(),
         odd_spaces: RefCell::default(),
     };
@@ -118,7 +121,9 @@ impl Loader<'_> {
         let inactive_services = inactive.iter().map(full_name).collect();
         let mut origins = self.read_env_files(&root, &mut services)?;
         for Entry { key, node, .. } in &services {
-            origins.entry(key.clone()).or_default().gaps.extend(self.gaps(node, &root));
+            let origins = origins.entry(key.clone()).or_default();
+            origins.gaps.extend(self.gaps(node, &root));
+            origins.build = self.build_inputs(node);
         }
         let stack = read_sections(
             &root,

@@ -3,7 +3,7 @@
 use super::gates::{keep_existing_steps, step_changes};
 use crate::dotenv::is_stray_variable;
 use crate::gate_labels::{take_canaries, take_steps};
-use crate::stack::{DEFAULTS_LABEL, FILES_LABEL};
+use crate::stack::{BUILD_VARIABLES_LABEL, DEFAULTS_LABEL, FILES_LABEL};
 use crate::{IMAGE, route_labels};
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{replace, take};
@@ -299,9 +299,9 @@ fn changed_variables(before: &[String], now: &[String]) -> Vec<String> {
 pub fn comparable(spec: ServiceSpec) -> ServiceSpec {
     let mut spec = spec.with_defaults();
     spec.name.clear();
-    spec.labels.remove(IMAGE);
-    spec.labels.remove(DEFAULTS_LABEL);
-    spec.labels.remove(FILES_LABEL);
+    for label in [IMAGE, DEFAULTS_LABEL, FILES_LABEL, BUILD_VARIABLES_LABEL] {
+        spec.labels.remove(label);
+    }
     let container = &mut spec.task.container;
     container.secrets.iter_mut().for_each(|secret| secret.id.clear());
     container.configs.iter_mut().for_each(|config| config.id.clear());

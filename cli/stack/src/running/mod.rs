@@ -1,12 +1,14 @@
 //! Compares the values from the files with those that run. The machine that deploys may lack `.env`, and another client may have read an
 //! `env_file` differently, so the files alone do not tell what was meant. Messages quote no value.
 
+mod build_variables;
 mod file_choice;
 mod quotes;
 #[cfg(test)]
 mod tests;
 mod unset;
 
+pub use build_variables::note_build_variables;
 pub use file_choice::{COMPOSE_FILE, FileChoice, note_file_choice};
 pub use quotes::{keep_running_values, removed_quotes_warning};
 pub use unset::{LostValue, lost_values, record_defaults};

@@ -176,6 +176,37 @@ fn other_variable_may_change_beside_one_that_was_always_unset() {
 }
 
 #[test]
+fn missing_variable_of_a_build_counts_if_the_running_image_had_it() {
+    for (build, count) in [
+        ("{args: {API: 'https://${X}/v1'}}", 1),
+        ("{args: ['A=${X:+--safe}']}", 1),
+        ("{args: [X]}", 1),
+        ("{target: '${X:-dev}'}", 1),
+        ("'app${X}'", 1),
+        ("{args: [A=$NEVER, http_proxy=$X], cache_from: ['a${X}']}", 0),
+    ] {
+        let stack = |dot_env, deployed: &Deployed| {
+            let mut stack = included(&format!("build: {build}"), dot_env);
+            note_build_variables(&mut stack, &deployed.services);
+            stack
+        };
+        let deployed = cluster_with(stack(Some("X=77"), &Deployed::default()));
+        assert!(!format!("{:?}", deployed.services["shop_web"].spec.labels).contains("77"));
+        let without = stack(None, &deployed);
+        let found = lost(&without, &deployed);
+        assert_eq!(
+            found.iter().filter(|text| text.contains("the image of")).count(),
+            count,
+            "{build}: {found:?}"
+        );
+        assert!(lost_values("shop", &without, &deployed, &["X".into()]).is_empty(), "{build}");
+        assert!(lost(&stack(Some("X="), &deployed), &deployed).is_empty(), "{build}");
+        let intended = cluster_with(without);
+        assert!(lost(&stack(None, &intended), &intended).is_empty(), "{build}");
+    }
+}
+
+#[test]
 fn missing_list_of_files_changes_no_service() {
     let mut production = included("image: a, environment: [A=1]", None);
     note_file_choice(&mut production, FileChoice::Variable, &BTreeMap::new());

@@ -20,15 +20,6 @@ pub struct LostValue {
 }
 
 impl Missing {
-    fn name(&self) -> &str {
-        let (Self::Variable(name)
-        | Self::BracedVariable(name)
-        | Self::VariableWithDefault(name)
-        | Self::PartOfVariable(name)
-        | Self::EnvFile(name)) = self;
-        name
-    }
-
     /// A plain `$NAME` is not recorded, because it may be the end of a password that has a dollar sign.
     fn recorded_name(&self) -> Option<&str> {
         (!matches!(self, Self::Variable(_))).then(|| self.name())
@@ -130,7 +121,11 @@ fn texts(spec: &ServiceSpec, setting: &Setting) -> Vec<String> {
         Setting::ContainerLabel(name) => pair(name, container.labels.get(name).map(String::as_str)),
         Setting::ServiceLabel(name) => pair(name, spec.labels.get(name).map(String::as_str)),
         Setting::Key(key) if key == "image" => spec.labels.get(IMAGE).map(|image| vec![image.clone()]),
-        Setting::Key(_) | Setting::OtherVariables { .. } | Setting::Data(_) | Setting::Any => None,
+        Setting::Key(_)
+        | Setting::OtherVariables { .. }
+        | Setting::Data(_)
+        | Setting::Build
+        | Setting::Any => None,
     };
     found.unwrap_or_default()
 }
@@ -193,6 +188,7 @@ impl<'u> Update<'u> {
                 let known = self.deployed.files.get(&(file.kind, file.name.clone()))?;
                 (known.data == Comparison::Different).then(|| format!("{} \"{}\"", file.kind, file.name))
             }
+            Setting::Build => Some("the image".into()),
             Setting::Any => (!self.changes.is_empty()).then(|| "the settings".into()),
             Setting::Key(key) => {
                 self.changes.iter().any(|change| is_change_of(key, change)).then(|| format!("`{key}`"))

@@ -46,7 +46,7 @@ use std::collections::BTreeMap;
 use swarm_model::{BACKUPS_LEVEL, IMAGES_LEVEL, ImageRef, RELEASES_LEVEL};
 use swarm_spec::{MountType, image};
 use swarm_stack::plan::{Comparison, Deployed, object_conflicts};
-use swarm_stack::running::note_file_choice;
+use swarm_stack::running::{note_build_variables, note_file_choice};
 use swarm_stack::{BuildOptions, ImageSource, Stack};
 
 /// Registry logins as in `X-Registry-Auth`, by the name of the service. Empty without `--with-registry-auth`.
@@ -120,6 +120,7 @@ impl<'d> Deploy<'d> {
         let logins = if args.with_registry_auth { read_logins(&stack)? } else { ServiceLogins::new() };
         keep_current_images(&mut stack, &cluster)?;
         note_file_choice(&mut stack, stack_files.choice, &running.services);
+        note_build_variables(&mut stack, &running.services);
         values::check_unset(client, args, &cluster, &mut stack).await?;
         let has_builds = !stack.builds.is_empty();
         if has_builds || stack.services.iter().any(|service| ImageRef::is_meant_by(&service.image)) {
