@@ -50,6 +50,9 @@ pub struct Cluster {
     /// Since `TUNNELS_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption_switch: Option<EncryptionSwitch>,
+    /// When an upgrade reached `REUNION_LEVEL`. Older tasks may be apart from their linked services, and the upgrade must not move them.
+    #[serde(default, skip_serializing_if = "crate::zero::is_zero")]
+    pub reunites_since_ms: u64,
 }
 
 impl Cluster {

@@ -12,6 +12,8 @@ pub const RESCHEDULE_LEVEL: u32 = 13;
 pub const PROJECT_VOLUMES_LEVEL: u32 = 13;
 /// The first level at which nodes report where they have mounted shared file systems.
 pub const SHARES_LEVEL: u32 = 13;
+/// The first level at which the leader moves a task back to the services that it is linked to.
+pub const REUNION_LEVEL: u32 = 13;
 
 /// The first level at which the leader carries out releases.
 pub const RELEASE_RUNS_LEVEL: u32 = 12;

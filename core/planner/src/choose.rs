@@ -13,7 +13,6 @@ use crate::presence::Presence;
 use crate::slots::ServiceView;
 use crate::volumes;
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -211,13 +210,10 @@ impl<'v, 'a> Candidates<'v, 'a> {
             };
             let affinity = self.affinity(request.version, request.spec);
             if affinity.is_some_and(|affinity| affinity.waits_for(node, &obstacle, last)) {
-                let blocked = Blocked::by_nodes(&[(&node.hostname, obstacle)]);
-                return Err(Blocked {
-                    reason: format!("{}, and it has to run beside the tasks there", blocked.reason),
-                    ..blocked
-                });
+                return Err(Blocked::by_linked_node(&node.hostname, obstacle));
             }
         }
+        self.affinity(request.version, request.spec).map_or(Ok(()), Affinity::check_volumes)?;
         Ok(self.first_of_group(request))
     }
 

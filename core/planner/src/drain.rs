@@ -2,6 +2,7 @@
 
 use crate::classify::MANY_FAILURES;
 use crate::drain_order::DrainOrder;
+use crate::linked::{Tie, holding_tie};
 use crate::obstacle::{Prospect, Waiting, mismatch, unavailability};
 use crate::presence::Presence;
 use crate::slots::{ServiceView, SlotView};
@@ -32,6 +33,8 @@ pub struct DrainSlot {
     pub leaves_volumes: bool,
     /// Other data of the task on the node, which its replacement may not find.
     pub left_behind: Vec<DataMount>,
+    /// True if the task has no volume itself, but needs a linked service that cannot leave the node.
+    pub stays_with_linked: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,6 +71,7 @@ pub fn drain_status(
             volumes: Vec::new(),
             leaves_volumes: false,
             left_behind: Vec::new(),
+            stays_with_linked: false,
         };
         slots.insert((service, slot), entry);
     }
@@ -131,6 +135,7 @@ fn idle_job(state: &State, node: &Node, job: &Service) -> Option<DrainSlot> {
         volumes,
         leaves_volumes: job.spec.leaves_volumes,
         left_behind: Vec::new(),
+        stays_with_linked: false,
     })
 }
 
@@ -146,11 +151,18 @@ fn forecast(state: &State, service: &Service, task: &Task) -> &'static str {
         "would stop"
     } else if !spec.leaves_volumes && !service.volumes_of(task.version, task.slot).is_empty() {
         "would stop: its data is on this node"
+    } else if stays_with_linked(state, service, task) {
+        "would stop: it has to run beside linked services that cannot move"
     } else if state.nodes().any(is_alternative) {
         "would move, if another node has room"
     } else {
         "would stop: no other available node matches its placement rules"
     }
+}
+
+/// A drain takes a service from its files, but not from its volumes or its only node.
+fn stays_with_linked(state: &State, service: &Service, task: &Task) -> bool {
+    task.volumes.is_empty() && holding_tie(state, service, task) >= Some(Tie::Constraints)
 }
 
 /// The progress of a task that has not left the node yet.
@@ -214,6 +226,7 @@ impl<'a> ServiceDrain<'a> {
                 .filter(|_| !service.spec.mode.is_job())
                 .map(|old| data_left_behind(service, old))
                 .unwrap_or_default(),
+            stays_with_linked: old.is_some_and(|old| stays_with_linked(state, service, old)),
         })
     }
 

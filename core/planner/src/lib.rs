@@ -106,7 +106,7 @@ pub use drain::{DrainPhase, DrainSlot, drain_status};
 use drain_order::DrainOrder;
 pub use grace::HostWatch;
 pub use image_cleanup::ImageCleanup;
-pub use linked::{link_warnings, split_groups};
+pub use linked::{Tie, holding_tie, link_warnings, split_groups, volumes_moving_with};
 pub use move_result::{MoveResult, move_result};
 pub use node_removal::{must_stay_worker, removal_losses};
 pub use obstacle::{Prospect, UnsuitableNodes, WaitCause, Waiting, mismatch, unavailability};
@@ -168,6 +168,9 @@ pub fn plan(
     steps.changes.extend_from_slice(&timers.site_findings().changes);
     let mut commands = commands::from_decisions(&view, steps.changes, judgment.verdict);
     commands.extend(hook.command);
+    if commands.is_empty() {
+        commands = timers.reunions.plan(&view, now.steady_ms);
+    }
     Plan {
         due_in_ms: [
             steps.due_in_ms,

@@ -1,5 +1,6 @@
 //! Decides whether the tasks of a volume work on the node to which it has moved.
 
+use crate::linked::followers_result;
 use crate::task_result::{GAVE_UP, TaskResult, is_stuck, task_result};
 use crate::waiting::waiting;
 use alloc::format;
@@ -18,7 +19,8 @@ pub enum MoveResult {
     Failed(String),
 }
 
-/// The result of a completed move, for the services and slots that `counts` selects. Jobs do not count.
+/// The result of a completed move, for the services and slots that `counts` selects, and then for the linked services that
+/// follow them. Jobs do not count.
 pub fn move_result(
     state: &State,
     record: &VolumeMove,
@@ -41,7 +43,7 @@ pub fn move_result(
             failed @ MoveResult::Failed(_) => return failed,
         }
     }
-    result
+    if result == MoveResult::Stable { followers_result(state, record, now_ms) } else { result }
 }
 
 fn of_slot(state: &State, service: &Service, id: SlotId, node: NodeId, now_ms: u64) -> MoveResult {

@@ -14,6 +14,7 @@ use swarm_state::State;
 
 /// How many nodes a sentence names for each reason.
 const MAX_NAMED: usize = 3;
+const UNLINK_HELP: &str = "; if it has no data and works apart, give it the label swarm.leave-volumes=true";
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
@@ -243,6 +244,25 @@ impl Blocked {
         };
         let reason = format!("no suitable node (its volume {volume} is on {host}, which {singular}){help}");
         Self::new(WaitCause::Volume, obstacle.prospect(), reason)
+    }
+
+    /// The node of the services that the task has to run beside cannot run it.
+    pub fn by_linked_node(host: &str, obstacle: Obstacle) -> Self {
+        let mut blocked = Self::by_nodes(&[(host, obstacle)]);
+        blocked.reason.push_str(", and it has to run beside its linked services there");
+        if blocked.prospect != Prospect::Soon {
+            blocked.reason.push_str(UNLINK_HELP);
+        }
+        blocked
+    }
+
+    /// Names neither the service nor its volume, which may belong to another stack.
+    pub fn by_linked_volume(host: &str) -> Self {
+        let reason = format!(
+            "no suitable node (a linked service has a volume on {host}, which is no longer a member); restore or forget that \
+             volume{UNLINK_HELP}"
+        );
+        Self::new(WaitCause::NoSuitableNode, Prospect::NodeUnavailable, reason)
     }
 
     /// The node with the task's volume has left the cluster, or was removed.

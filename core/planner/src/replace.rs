@@ -13,6 +13,7 @@ use crate::backend_wait::check_backends;
 use crate::budget::{Budget, Stage};
 use crate::callers::{paused_hand_overs, wait_for_caller};
 use crate::classify::{Replacement, SlotTasks, keeps_failing};
+use crate::linked::is_off_course;
 use crate::lost::{is_confirmed, is_kept, returning_for_ms};
 use crate::memory::MemoryReports;
 use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting, unavailability};
@@ -244,6 +245,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
         let is_futile = !old.is_running()
             || target.slot.result(view.service, target.version).is_some()
             || old.moves_to.and_then(|node| view.state.node(&node)).is_none()
+            || is_off_course(view, old)
             || self.failing_nodes.get_or_init(|| FailingNodes::of(view)).has_destination_of(old);
         if is_futile || self.advance(target).is_err_and(|blocked| blocked.prospect != Prospect::Soon) {
             self.steps.changes.push(TaskChange::CancelMove(old.id));

@@ -1,5 +1,6 @@
 //! Decides which slots a service should have. Slot numbers are stable: a slot stays until the service is scaled down.
 
+use crate::linked::ties_of_needed;
 use crate::obstacle::{Prospect, Waiting, mismatch};
 use crate::presence::{Presence, grace_end_ms};
 use alloc::borrow::Cow;
@@ -176,8 +177,8 @@ impl<'a> ServiceView<'a> {
         wanted
     }
 
-    /// Scaling down first removes the slots without a running task, then those on the nodes with the most tasks. Among equals, the
-    /// highest number goes first. With local volumes only the number counts, because the lowest slots usually have the primary data.
+    /// Scaling down first removes the slots without a running task, then those that are apart from the services that they need, then
+    /// those on the nodes with the most tasks. Among equals, the highest number goes first. With local volumes only the number counts, because the lowest slots usually have the primary data.
     fn first_to_remove(&self, slots: &[&SlotView<'a>], count: usize) -> Vec<SlotId> {
         if count == 0 {
             return Vec::new();
@@ -197,15 +198,17 @@ impl<'a> ServiceView<'a> {
         }
         idle.sort_unstable();
         let mut removed: Vec<SlotId> = idle.into_iter().rev().take(count).map(|(_, id)| id).collect();
-        // The heap yields the node with the most slots first, and among those the one with the highest slot number.
-        let entry = |slots: Vec<SlotId>| (slots.len(), slots.last().copied(), slots);
-        let mut fullest: BinaryHeap<_> = running.into_values().map(entry).collect();
+        let ties = ties_of_needed(self.state, self.service);
+        let tie = |node: Option<NodeId>| Reverse(node.and_then(|node| ties.get(&node)));
+        let entry =
+            |(node, slots): (_, Vec<SlotId>)| (tie(node), slots.len(), slots.last().copied(), node, slots);
+        let mut nodes: BinaryHeap<_> = running.into_iter().map(entry).collect();
         while removed.len() < count
-            && let Some((_, _, mut slots)) = fullest.pop()
+            && let Some((.., node, mut slots)) = nodes.pop()
         {
             removed.extend(slots.pop());
             if !slots.is_empty() {
-                fullest.push(entry(slots));
+                nodes.push(entry((node, slots)));
             }
         }
         removed

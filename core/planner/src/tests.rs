@@ -16,6 +16,7 @@ mod hooks;
 mod image_cleanup;
 mod joint_updates;
 mod linked;
+mod linked_events;
 mod local_data;
 mod lost;
 mod missing_data;

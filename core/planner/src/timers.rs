@@ -6,6 +6,7 @@
 use crate::backend_wait::BackendWait;
 use crate::copies::Copies;
 use crate::joint_update::JointUpdate;
+use crate::linked::Reunions;
 use crate::memory::MemoryReports;
 use crate::site_findings::SiteFindings;
 use crate::site_trial::SiteTrial;
@@ -39,6 +40,7 @@ pub struct Timers {
     lost_since_ms: Option<u64>,
     pub(crate) memory: MemoryReports,
     pub copies: Copies,
+    pub(crate) reunions: Reunions,
     site_trial: SiteTrial,
     joint_update: JointUpdate,
     backend_wait: BackendWait,

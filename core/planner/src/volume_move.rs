@@ -5,6 +5,7 @@
 //! fail on the target, the move turns around.
 
 use crate::absent::{AbsentNodes, Successor};
+use crate::linked::left_behind;
 use crate::move_result::{MoveResult, move_result};
 use crate::obstacle::{Obstacle, Prospect, mismatch, unavailability};
 use crate::presence::Presence;
@@ -58,6 +59,11 @@ pub fn next_move_action(state: &State, record: &VolumeMove, now_ms: u64) -> Opti
     }
     let mut users = record.volumes.iter().flat_map(|name| state.volume_users(record.from, name));
     if record.phase == MovePhase::Preparing {
+        if direction == Direction::Forward
+            && let Some(reason) = left_behind(state, &record.volumes, record.from, record.to, now_ms)
+        {
+            return Some(MoveAction::Abort(reason));
+        }
         let actions =
             users.filter(|old| old.wanted).filter_map(|old| await_replacement(state, record, old, now_ms));
         let aborts_first = actions.min_by_key(|action| !matches!(action, MoveAction::Abort(_)));
@@ -137,8 +143,10 @@ pub fn move_hindrance(
     volumes: &BTreeSet<String>,
     from: NodeId,
     to: NodeId,
+    now_ms: u64,
 ) -> Option<MoveHindrance> {
     hindrance(state, volumes, from, to, Direction::Forward)
+        .or_else(|| left_behind(state, volumes, from, to, now_ms).map(MoveHindrance::Permanent))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

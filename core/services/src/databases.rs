@@ -24,6 +24,12 @@ pub fn holds_database(container: &ContainerSpec, volume: &str) -> bool {
     mounts.any(|mount| is_data_directory(container, mount.target.trim_end_matches('/')))
 }
 
+pub fn is_database(container: &ContainerSpec) -> bool {
+    let mut written = container.mounts.iter().filter(|mount| !mount.read_only);
+    keeps_database_in_data(&container.image)
+        || written.any(|mount| is_data_directory(container, &mount.target))
+}
+
 pub fn is_data_directory(container: &ContainerSpec, target: &str) -> bool {
     let mut configured = container.env.iter().filter_map(|entry| entry.strip_prefix("PGDATA="));
     DATA_DIRECTORIES.iter().any(|directory| is_within(target, directory))

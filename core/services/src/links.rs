@@ -1,11 +1,11 @@
 //! Decides whether two services have to run on one node.
 
-use crate::databases::is_data_directory;
+use crate::databases::{is_data_directory, is_database};
 use alloc::string::String;
 use core::fmt;
 use swarm_model::{StoredSpec, stack_name};
 use swarm_spec::image::repository;
-use swarm_spec::{HostDirectory, SharedMounts, is_scratch, is_within};
+use swarm_spec::{HostDirectory, SharedMounts, TaskTemplate, is_scratch, is_within};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Link {
@@ -45,10 +45,32 @@ impl<'s> Linkable<'s> {
 
     pub fn link_to(&self, other: &Self) -> Option<Link> {
         let volume = self.mounts.volumes.iter().find(|name| other.mounts.volumes.contains(name));
-        let has_socket = self.mounts.finds_peers || other.mounts.finds_peers;
-        let is_peer = has_socket && self.stack().is_some() && self.stack() == other.stack();
         let of_storage = volume.cloned().map(Link::Volume).or_else(|| self.common_directory(other));
-        of_storage.or(is_peer.then_some(Link::Socket))
+        of_storage.or_else(|| (self.looks_for(other) || other.looks_for(self)).then_some(Link::Socket))
+    }
+
+    /// The link, if the two do not work apart. A program that only watches or manages its peers is not worth an outage.
+    pub fn essential_link_to(&self, other: &Self) -> Option<Link> {
+        self.link_to(other).filter(|link| *link != Link::Socket || self.is_proxy() || other.is_proxy())
+    }
+
+    /// True if it finds its peers through the Docker socket, and serves their visitors. One behind a tunnel publishes no port.
+    pub fn is_proxy(&self) -> bool {
+        let image = repository(&self.mounts.container.image);
+        let has_web_port = self.spec.ports.iter().any(|port| matches!(port.published, Some(80 | 443)));
+        self.mounts.finds_peers
+            && (has_web_port || ["traefik", "proxy"].iter().any(|name| image.contains(name)))
+    }
+
+    fn looks_for(&self, peer: &Self) -> bool {
+        let is_in_stack = self.stack().is_some() && self.stack() == peer.stack();
+        self.mounts.finds_peers && is_in_stack && (!self.is_proxy() || peer.may_have_visitors())
+    }
+
+    /// A database has none, unless it has labels for Traefik.
+    fn may_have_visitors(&self) -> bool {
+        let container = TaskTemplate::parse(&self.spec.template).unwrap_or_default().container;
+        !is_database(&container) || container.labels.keys().any(|key| key.starts_with("traefik.tcp."))
     }
 
     /// True if a task of the `earlier` spec is in the right place for this one's directories.

@@ -69,6 +69,10 @@ impl MountIndex {
         keys.into_iter().filter_map(|key| self.0.get(&key)).flatten()
     }
 
+    pub fn peer_finders(&self, stack: &str) -> impl Iterator<Item = &ServiceId> + use<'_> {
+        self.0.get(&(Use::FindsPeersInStack, stack.into())).into_iter().flatten()
+    }
+
     /// The keys of a directory, and of those above and below it.
     fn overlapping(&self, kind: Use, path: &str) -> Vec<Key> {
         let above = path.match_indices('/').filter_map(|(end, _)| path.get(..end)).chain([path]);

@@ -6026,6 +6026,8 @@ pub struct DrainSlot {
     /// data that a replacement may not find, as in "the bind mount /srv"
     #[prost(string, repeated, tag = "9")]
     pub left_behind: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "10")]
+    pub stays_with_linked: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -33,9 +33,14 @@ impl Drain {
         let host = &self.0.hostname;
         for slot in self.0.slots.iter().filter(|slot| !slot.left_behind.is_empty()) {
             let (name, data) = (self.name(slot), slot.left_behind.join(", "));
-            if slot.volumes.is_empty() || slot.leaves_volumes {
+            if (slot.volumes.is_empty() || slot.leaves_volumes) && !slot.stays_with_linked {
                 say(&format!("warning: {name} has data that does not move with it: {data}"));
             }
+        }
+        for name in self.0.slots.iter().filter(|slot| slot.stays_with_linked).map(|slot| self.name(slot)) {
+            say(&format!(
+                "warning: {name} cannot move, because its linked services are tied to {host}; it does not run while {host} is drained"
+            ));
         }
         for slot in self.0.slots.iter().filter(|slot| !slot.volumes.is_empty()) {
             let (name, volumes) = (self.name(slot), slot.volumes.join(", "));

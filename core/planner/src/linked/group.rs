@@ -3,14 +3,16 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use swarm_model::{
-    DnsName, Node, NodeId, PlacementRules, Resources, SHARES_LEVEL, ServiceMode, ServicePort, StoredSpec,
-    Task, Volume,
+    DnsName, Node, NodeId, PlacementRules, Resources, SHARES_LEVEL, Service, ServiceMode, StoredSpec, Task,
+    Volume, is_derived_job,
 };
 use swarm_services::{Link, Linkable};
 use swarm_state::State;
 
 /// A search looks at this many services, so that its cost does not grow with the cluster. The nearest ones come first.
 const MAX_EXAMINED: usize = 128;
+
+type FindLink<'a> = fn(&Linkable<'a>, &Linkable<'a>) -> Option<Link>;
 
 pub struct Member<'a> {
     pub service: Linkable<'a>,
@@ -30,11 +32,46 @@ impl<'a> Group<'a> {
     /// `None` if the service is linked to no other, unless it has a directory of a project, which its own replicas share. The services
     /// of its stack count as its open release is going to leave them.
     pub fn of(state: &'a State, spec: &'a StoredSpec) -> Option<Self> {
+        Self::search(state, spec, Linkable::link_to)
+    }
+
+    /// Like [`Self::of`], but only the services without which this one does not work.
+    pub fn inseparable(state: &'a State, spec: &'a StoredSpec) -> Option<Self> {
+        Self::search(state, spec, Linkable::essential_link_to)
+    }
+
+    /// A service that uses the Docker socket, and those that it looks for.
+    pub fn of_finder(state: &'a State, finder: &'a Service) -> Option<Self> {
+        let is_proxy = linkable(state, &finder.spec)?.is_proxy();
+        if is_proxy { Self::inseparable(state, &finder.spec) } else { Self::of(state, &finder.spec) }
+    }
+
+    /// The groups that `find` returns for these services, each once.
+    pub fn distinct(
+        state: &'a State,
+        specs: impl Iterator<Item = &'a StoredSpec>,
+        find: fn(&'a State, &'a StoredSpec) -> Option<Self>,
+    ) -> Vec<Self> {
+        let mut covered = BTreeSet::new();
+        let mut groups = Vec::new();
+        for spec in specs.filter(|spec| !is_derived_job(&spec.labels)) {
+            if !covered.contains(&spec.name)
+                && let Some(group) = find(state, spec)
+            {
+                covered.extend(group.specs().map(|member| &member.name));
+                groups.push(group);
+            }
+        }
+        groups
+    }
+
+    fn search(state: &'a State, spec: &'a StoredSpec, link: FindLink<'a>) -> Option<Self> {
         let first = linkable(state, spec)?;
         let pending = first.stack().into_iter().flat_map(|stack| state.pending_specs(stack));
         let pending: BTreeMap<_, _> = pending.map(|spec| (&spec.name, spec)).collect();
         let mut search = Search {
             state,
+            link,
             seen: pending.keys().copied().chain([&spec.name]).collect(),
             unlinked: pending
                 .into_values()
@@ -61,16 +98,23 @@ impl<'a> Group<'a> {
         self.members.iter().any(|member| matches!(member.link, Some(Link::Directory(_))))
     }
 
-    /// True if a member finds the others through the Docker socket, and serves their visitors.
-    pub fn has_proxy(&self) -> bool {
-        let is_for_web = |port: &ServicePort| matches!(port.published, Some(80 | 443));
-        let mut watchers = self.members.iter().filter(|member| member.service.mounts.finds_peers);
-        watchers.any(|member| member.service.spec.ports.iter().any(is_for_web))
+    pub fn is_of_proxy(&self) -> bool {
+        self.members.first().is_some_and(|member| member.service.is_proxy())
     }
 
     /// True if the node could run the whole group, if it ran nothing else.
     pub fn fits(&self, node: &Node) -> bool {
         node.engine.as_ref().is_some_and(|engine| engine.resources.contains(&self.reserved()))
+    }
+
+    pub fn fits_beside_others(&self, node: &Node) -> bool {
+        let state = self.state;
+        let is_other =
+            |task: &&Task| task.is_live() && self.specs().all(|spec| spec.name != task.service_name);
+        let others = state.tasks_on(&node.id).filter(is_other);
+        let specs = others.filter_map(|task| state.service(&task.service)?.spec_of(task.version));
+        let needed = specs.fold(self.reserved(), |sum, spec| sum.plus(spec.reserved));
+        node.engine.as_ref().is_none_or(|engine| engine.resources.contains(&needed))
     }
 
     /// The spec of one task that needs the reservations and host ports of the whole group.
@@ -105,9 +149,27 @@ impl<'a> Member<'a> {
         in_use.map(|volume| (volume, state.move_target(volume.node, &volume.name).unwrap_or(volume.node)))
     }
 
-    /// The nodes on which its running tasks have files in host paths.
-    pub fn nodes_with_files(&self, state: &'a State) -> impl Iterator<Item = NodeId> + use<'a> {
-        self.tasks(state).into_iter().filter(|task| task.is_live() && has_files(task)).map(|task| task.node)
+    /// Goes by the spec, because nodes report neither read-only directories nor, below level 13, any others.
+    pub fn has_host_files(&self) -> bool {
+        self.service.mounts.container.mounts.iter().any(|mount| mount.is_storage_bind())
+    }
+
+    pub fn uses_host(&self) -> bool {
+        self.has_host_files() || self.service.spec.host_ports().next().is_some()
+    }
+
+    /// Its record, unless it is a job, or has yet to be created.
+    pub fn replicated<'s>(&self, state: &'s State) -> Option<&'s Service> {
+        let service = state.service_named(&self.service.spec.name)?;
+        matches!(service.spec.mode, ServiceMode::Replicated { .. }).then_some(service)
+    }
+
+    /// Its live tasks, or else the last one with a container. That may have prepared the files, or be waiting for its node.
+    pub fn current_tasks(&self, state: &'a State) -> Vec<&'a Task> {
+        let (live, ended): (Vec<_>, Vec<_>) = self.tasks(state).into_iter().partition(|task| task.is_live());
+        let last =
+            ended.into_iter().filter(|task| task.status.has_had_container()).max_by_key(|task| task.revision);
+        if live.is_empty() { Vec::from_iter(last) } else { live }
     }
 
     /// The tasks of the versions that mount its directories, including tasks that have ended.
@@ -131,6 +193,11 @@ pub fn concurrent_tasks(spec: &StoredSpec) -> u32 {
     }
 }
 
+pub fn needs_several_nodes(spec: &StoredSpec) -> bool {
+    let most_on_node = spec.fixed_host_ports().next().map(|_| 1).or(spec.placement.most_on_node);
+    most_on_node.is_some_and(|most| most < concurrent_tasks(spec))
+}
+
 /// Below `SHARES_LEVEL`, any directory may be on a share.
 pub fn linkable<'a>(state: &State, spec: &'a StoredSpec) -> Option<Linkable<'a>> {
     Linkable::of(spec, |path| state.feature_level() >= SHARES_LEVEL && !state.is_on_share(path))
@@ -138,6 +205,7 @@ pub fn linkable<'a>(state: &State, spec: &'a StoredSpec) -> Option<Linkable<'a>>
 
 struct Search<'a> {
     state: &'a State,
+    link: FindLink<'a>,
     seen: BTreeSet<&'a DnsName>,
     /// Those that were seen, and are linked to no member so far.
     unlinked: Vec<Linkable<'a>>,
@@ -146,14 +214,14 @@ struct Search<'a> {
 
 impl<'a> Search<'a> {
     fn take_linked(&mut self, member: &Linkable<'a>, is_neighbor: bool) -> Vec<Member<'a>> {
-        let state = self.state;
+        let Self { state, link, .. } = *self;
         for candidate in state.link_candidates(&member.mounts, member.stack()).take(MAX_EXAMINED) {
             if self.examined < MAX_EXAMINED && self.seen.insert(&candidate.spec.name) {
                 self.examined += 1;
                 self.unlinked.extend(linkable(state, &candidate.spec));
             }
         }
-        let linked = self.unlinked.extract_if(.., |other| member.link_to(other).is_some());
-        linked.map(|service| Member { link: member.link_to(&service), service, is_neighbor }).collect()
+        let linked = self.unlinked.extract_if(.., |other| link(member, other).is_some());
+        linked.map(|service| Member { link: link(member, &service), service, is_neighbor }).collect()
     }
 }

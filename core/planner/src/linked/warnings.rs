@@ -1,14 +1,12 @@
 //! Says which linked services cannot be on one node, and how to fix that.
 
-use super::group::{Group, Member, concurrent_tasks, has_files, linkable};
+use super::group::{Group, Member, has_files, linkable, needs_several_nodes};
 use crate::obstacle::mismatch;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{
-    Node, NodeId, NodeState, ServiceMode, StoredSpec, is_derived_job, short_name, some_of, stack_name,
-};
+use swarm_model::{Node, NodeId, NodeState, ServiceMode, StoredSpec, short_name, some_of, stack_name};
 use swarm_services::Link;
 use swarm_state::State;
 
@@ -17,7 +15,7 @@ const USE_SWARM_API: &str = "if the program can use the Swarm API, as Traefik's 
 
 /// The warnings for services that get these specs. `viewer`: the only stack whose services may be named.
 pub fn link_warnings(state: &State, specs: &[&StoredSpec], viewer: Option<&str>) -> Vec<String> {
-    let groups = distinct_groups(state, specs.iter().copied());
+    let groups = Group::distinct(state, specs.iter().copied(), Group::of);
     let of_groups =
         groups.iter().filter_map(|group| Some(describe(group, &forecast(group, viewer)?, viewer)));
     of_groups.chain(specs.iter().filter_map(|spec| unseen_peers(state, spec))).collect()
@@ -25,25 +23,11 @@ pub fn link_warnings(state: &State, specs: &[&StoredSpec], viewer: Option<&str>)
 
 /// One sentence for each group that is on several nodes now.
 pub fn split_groups(state: &State) -> Vec<String> {
-    let groups = distinct_groups(state, state.services().map(|service| &*service.spec));
+    let groups = Group::distinct(state, state.services().map(|service| &*service.spec), Group::of);
     groups
         .iter()
         .filter_map(|group| Some(describe(group, &apart(group, &places(group, None))?, None)))
         .collect()
-}
-
-fn distinct_groups<'a>(state: &'a State, specs: impl Iterator<Item = &'a StoredSpec>) -> Vec<Group<'a>> {
-    let mut covered = BTreeSet::new();
-    let mut groups = Vec::new();
-    for spec in specs.filter(|spec| !is_derived_job(&spec.labels)) {
-        if !covered.contains(&spec.name)
-            && let Some(group) = Group::of(state, spec)
-        {
-            covered.extend(group.specs().map(|member| &member.name));
-            groups.push(group);
-        }
-    }
-    groups
 }
 
 /// The reason why a group is not on one node.
@@ -107,6 +91,7 @@ fn forecast(group: &Group<'_>, viewer: Option<&str>) -> Option<Split> {
         .or_else(|| on_excluded_node(group, &places, &common))
         .or_else(|| spread_replicas(group, viewer))
         .or_else(|| too_large(group, &common))
+        .or_else(|| on_full_node(group, &places))
         .or_else(|| gathered_replicas(group, viewer).filter(|_| common.len() > 1))
 }
 
@@ -160,12 +145,16 @@ fn gather(group: &Group<'_>, places: &Places, target: NodeId) -> String {
 }
 
 fn spread_replicas(group: &Group<'_>, viewer: Option<&str>) -> Option<Split> {
-    let spread = group
-        .specs()
-        .find(|spec| spec.placement.most_on_node.is_some_and(|max| max < concurrent_tasks(spec)))?;
+    let spread = group.specs().find(|spec| needs_several_nodes(spec))?;
+    let (limit, fix) = match spread.fixed_host_ports().next() {
+        Some(port) => {
+            (format!("its host port {port}"), "run one replica, or publish the port in ingress mode")
+        }
+        None => ("max_replicas_per_node".into(), "remove that limit"),
+    };
     Some(Split {
-        cause: format!("{} has more replicas than max_replicas_per_node", name(spread, viewer)),
-        fix: "remove that limit".into(),
+        cause: format!("{} has more replicas than {limit} allows on one", name(spread, viewer)),
+        fix: fix.into(),
     })
 }
 
@@ -173,6 +162,14 @@ fn too_large(group: &Group<'_>, common: &[&Node]) -> Option<Split> {
     (!common.iter().any(|node| group.fits(node))).then(|| Split {
         cause: "no node has the CPU and memory that they reserve together".into(),
         fix: "lower the reservations".into(),
+    })
+}
+
+fn on_full_node(group: &Group<'_>, places: &Places) -> Option<Split> {
+    let node = group.state.node(places.keys().next()?)?;
+    (!group.fits_beside_others(node)).then(|| Split {
+        cause: format!("other services leave too little CPU or memory on their node {}", node.hostname),
+        fix: "lower the reservations, or move those services".into(),
     })
 }
 

@@ -38,18 +38,31 @@ pub(super) fn on(host: &str, spec: StoredSpec) -> StoredSpec {
     constrained(spec, &format!("node.hostname=={host}"))
 }
 
-const SOCKET: &str = "/var/run/docker.sock:/var/run/docker.sock:ro";
+pub(super) const SOCKET: &str = "/var/run/docker.sock:/var/run/docker.sock:ro";
 
-fn uploads(name: &str) -> StoredSpec {
+pub(super) fn uploads(name: &str) -> StoredSpec {
     service(name, &["/mnt/uploads:/uploads"])
 }
 
-fn proxy(mounts: &[&str]) -> StoredSpec {
-    let port = json!({ "Ports": [{ "TargetPort": 80, "PublishedPort": 80, "PublishMode": "host" }] });
+pub(super) fn proxy(mounts: &[&str]) -> StoredSpec {
+    let port = json!({ "Ports": [{ "TargetPort": 80, "PublishedPort": 80 }] });
     service_with("shop_web", mounts, &[("/EndpointSpec", port)])
 }
 
+pub(super) fn reserving(gibibytes: u64, spec: StoredSpec) -> StoredSpec {
+    StoredSpec { reserved: Resources { nano_cpus: 0, memory_bytes: gibibytes << 30 }, ..spec }
+}
+
 impl Cluster {
+    /// The running tasks of these services report files in `/uploads`.
+    pub(super) fn write_uploads(&mut self, services: &[u64]) {
+        let local_binds = vec![LocalBind { target: "/uploads".into(), fingerprint: None }];
+        let data = DataStatus { local_binds, ..DataStatus::default() };
+        for task in Vec::from_iter(services.iter().flat_map(|n| self.live(*n))) {
+            self.report_status(task.id, |status| TaskStatus { data: data.clone(), ..status });
+        }
+    }
+
     /// The services get the numbers from 1.
     pub(super) fn with_services(specs: impl IntoIterator<Item = StoredSpec>) -> Self {
         let mut cluster = Self::new();
@@ -68,7 +81,7 @@ impl Cluster {
         }
     }
 
-    fn link_warning(&self, spec: &StoredSpec) -> String {
+    pub(super) fn link_warning(&self, spec: &StoredSpec) -> String {
         link_warnings(&self.state, &[spec], None).concat()
     }
 }
@@ -94,6 +107,8 @@ fn only_storage_that_one_writes_and_the_socket_link_two_services() {
         (service("shop_web", &[]), service("shop_proxy", &[SOCKET]), true),
         (service("shop_proxy", &[SOCKET]), service("shop_web", &[]), true),
         (service("edge_proxy", &[SOCKET]), service("shop_web", &[]), false),
+        (service("shop_proxy", &[SOCKET]), database("shop_db"), false),
+        (service("shop_cron", &[SOCKET]), database("shop_db"), true),
         (
             service_with("shop_proxy", &[SOCKET], &arguments("--providers.swarm")),
             service("shop_web", &[]),
@@ -165,10 +180,6 @@ fn task_that_fails_stays_with_its_group_and_is_not_rebalanced() {
 
 #[test]
 fn new_task_waits_while_the_node_of_its_group_is_paused_or_full() {
-    let reserving = |gibibytes: u64, spec| StoredSpec {
-        reserved: Resources { nano_cpus: 0, memory_bytes: gibibytes << 30 },
-        ..spec
-    };
     let mut cluster = Cluster::with_services([uploads("shop_web"), reserving(7, on("h0", replicated(1)))]);
     cluster.create(3, reserving(2, uploads("shop_cron")));
     cluster.set_availability(0, Availability::Pause);
@@ -181,35 +192,13 @@ fn new_task_waits_while_the_node_of_its_group_is_paused_or_full() {
 }
 
 #[test]
-fn update_reunites_a_split_group_unless_the_task_has_host_files() {
-    let web = proxy(&[SOCKET, "/mnt/uploads:/uploads", "data:/data"]);
-    for (mount, expected) in [("/etc/localtime:/t", "h0"), ("/mnt/uploads/a:/a:ro", "h1")] {
-        let mut cluster = Cluster::with_services([web.clone(), on("h1", service("shop_worker", &[mount]))]);
-        let note = split_groups(&cluster.state).concat();
-        assert!(
-            note.contains(r#"(h0 has "shop_web", h1 has "shop_worker")"#) && note.contains("hostname==h0"),
-            "{note}"
-        );
-        cluster.update(2, |spec| {
-            *spec = service_with("shop_worker", &[mount], &[("/TaskTemplate/ForceUpdate", json!(1))])
-        });
-        cluster.settle();
-        assert_eq!(cluster.hosts(2), expected);
-    }
-}
-
-#[test]
 fn update_follows_a_new_link_but_leaves_no_files_behind() {
     let mut cluster = Cluster::with_services([
         uploads("shop_web"),
         service("shop_worker", &[]),
         on("h2", uploads("shop_cron")),
     ]);
-    let local_binds = vec![LocalBind { target: "/uploads".into(), fingerprint: None }];
-    let data = DataStatus { local_binds, ..DataStatus::default() };
-    for n in [1, 3] {
-        cluster.report_status(cluster.live(n)[0].id, |status| TaskStatus { data: data.clone(), ..status });
-    }
+    cluster.write_uploads(&[1, 3]);
     cluster.update(2, |spec| *spec = uploads("shop_worker"));
     cluster.update(3, |spec| {
         *spec =
@@ -265,24 +254,4 @@ fn deploy_is_told_that_a_link_keeps_replicas_together() {
     let cluster = Cluster::with_services([uploads("shop_worker")]);
     let web = StoredSpec { mode: ServiceMode::Replicated { replicas: 2 }, ..uploads("shop_web") };
     assert!(cluster.link_warning(&web).contains("from being spread"));
-}
-
-#[test]
-fn task_waits_for_a_lost_node_if_a_service_that_it_needs_does() {
-    for (with_volume, other, waits) in [
-        (proxy(&[SOCKET, "acme:/acme"]), service("shop_app", &[]), true),
-        (service("shop_app", &["data:/data"]), proxy(&[SOCKET]), true),
-        (service("shop_web", &["/mnt/uploads:/uploads", "data:/data"]), uploads("shop_worker"), true),
-        (service("shop_updater", &[SOCKET, "data:/data"]), service("shop_app", &[]), false),
-    ] {
-        let mut cluster = Cluster::with_services([with_volume, other]);
-        cluster.lose(0);
-        cluster.settle();
-        assert_eq!(
-            cluster.live(2).iter().all(|task| task.node == id(0)),
-            waits,
-            "{}",
-            cluster.service(1).spec.name
-        );
-    }
 }

@@ -7,7 +7,7 @@ pub(super) const MOVE: u64 = 7;
 
 impl Cluster {
     pub(super) fn begin_move(&mut self, number: u64, from: u64, to: u64) -> Reply {
-        let volumes = self.state.volumes_tied_to(id(from), "data");
+        let volumes = volumes_moving_with(&self.state, id(from), "data");
         self.ask(Command::BeginMove(BeginMove { id: id(number), volumes, from: id(from), to: id(to) }))
     }
 

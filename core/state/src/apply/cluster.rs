@@ -8,7 +8,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
     Cluster, DATA_LEVEL, DATA_PATH_LEVEL, DEPLOYER_LEVEL, DnsName, Driver, Epoch, Lineage, NetworkSpec, Node,
-    POLICY_LEVEL, REACHABILITY_LEVEL, Role, SLOTS_LEVEL, STACK_NAMES_LEVEL, SecretRing, TENANT_LEVEL,
+    POLICY_LEVEL, REACHABILITY_LEVEL, REUNION_LEVEL, Role, SLOTS_LEVEL, STACK_NAMES_LEVEL, SecretRing,
+    TENANT_LEVEL,
 };
 
 /// The maximum size of a certificate, and of a key, in PEM. An EC certificate takes under 2 KB.
@@ -50,6 +51,7 @@ pub fn create(step: &mut Step<'_>, create: &CreateCluster) -> Result<Reply, Refu
         rotation: None,
         ring: SecretRing::default(),
         encryption_switch: None,
+        reunites_since_ms: 0,
     }));
     step.events.push(Event::SettingsChanged);
     if create.settings.encryption.phase.is_on() {
@@ -91,12 +93,15 @@ pub fn set_feature_level(
     if cluster.feature_level >= level {
         return Ok(Reply::Done);
     }
-    let before = core::mem::replace(&mut Arc::make_mut(cluster).feature_level, level);
+    let cluster = Arc::make_mut(cluster);
+    let newly_reached = core::mem::replace(&mut cluster.feature_level, level) + 1..=level;
+    if newly_reached.contains(&REUNION_LEVEL) {
+        cluster.reunites_since_ms = step.wall_ms;
+    }
     step.events.push(Event::SettingsChanged);
     if let Some(leader_records) = leader_records {
         adopt_leader_records(step, leader_records);
     }
-    let newly_reached = before + 1..=level;
     if newly_reached.contains(&DEPLOYER_LEVEL) {
         ownership::migrate(step.state);
     }

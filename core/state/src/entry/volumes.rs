@@ -9,7 +9,7 @@ use swarm_model::{NodeId, RequestId, VolumeMove};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BeginMove {
     pub id: RequestId,
-    /// From `State::volumes_tied_to`.
+    /// At least those of `State::volumes_tied_to`.
     pub volumes: BTreeSet<String>,
     pub from: NodeId,
     pub to: NodeId,

@@ -14,6 +14,11 @@ impl State {
         self.indices.mounts.candidates(mounts, stack).filter_map(|id| self.service(id))
     }
 
+    /// The services of a stack that list containers through the Docker socket.
+    pub fn peer_finders<'s>(&'s self, stack: &str) -> impl Iterator<Item = &'s Service> + use<'s> {
+        self.indices.mounts.peer_finders(stack).filter_map(|id| self.service(id))
+    }
+
     /// True if the path lies on a shared file system. One that only a single node has mounted does not count, because all others would
     /// create the directory on their own disks.
     pub fn is_on_share(&self, path: &str) -> bool {

@@ -71,6 +71,7 @@ fn to_message(slot: DrainSlot) -> v1::DrainSlot {
         is_on_node: slot.is_on_node,
         volumes: slot.volumes,
         leaves_volumes: slot.leaves_volumes,
+        stays_with_linked: slot.stays_with_linked,
         left_behind: slot.left_behind.iter().map(ToString::to_string).collect(),
     }
 }

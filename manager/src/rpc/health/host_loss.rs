@@ -3,7 +3,7 @@
 use swarm_health::host_loss::{HostLossFacts, Recovery, ServiceOnOneHost};
 use swarm_health::sites::SiteFacts;
 use swarm_model::{Service, Task, is_derived_job};
-use swarm_planner::{is_task_lost, mismatch, unavailability, would_wait_for_local_data};
+use swarm_planner::{Tie, holding_tie, is_task_lost, mismatch, unavailability, would_wait_for_local_data};
 use swarm_state::State;
 
 pub fn host_loss_notes(state: &State, sites: Option<&SiteFacts>, now_ms: u64) -> Vec<String> {
@@ -35,14 +35,20 @@ fn on_one_host(state: &State, service: &Service, now_ms: u64) -> Option<ServiceO
     }
     let has_volume = |task: &&Task| !service.volumes_of(task.version, task.slot).is_empty();
     let mut others = state.nodes().filter(|node| node.id != host && unavailability(node).is_none());
-    let recovery = if !service.spec.leaves_volumes && tasks.iter().all(has_volume) {
-        Recovery::WaitsForVolume
-    } else if tasks.iter().all(|task| would_wait_for_local_data(service, task)) {
-        Recovery::WaitsForLocalData
-    } else if others.any(|node| mismatch(state, &service.spec, node).is_none()) {
-        Recovery::Rescheduled
-    } else {
-        Recovery::NoOtherNode
-    };
+    let held_by = holding_tie(state, service, tasks.first()?);
+    let recovery =
+        if held_by == Some(Tie::Volume) || (!service.spec.leaves_volumes && tasks.iter().all(has_volume)) {
+            Recovery::WaitsForVolume
+        } else if held_by == Some(Tie::EssentialFiles)
+            || tasks.iter().all(|task| would_wait_for_local_data(service, task))
+        {
+            Recovery::WaitsForLocalData
+        } else if held_by != Some(Tie::Constraints)
+            && others.any(|node| mismatch(state, &service.spec, node).is_none())
+        {
+            Recovery::Rescheduled
+        } else {
+            Recovery::NoOtherNode
+        };
     Some(ServiceOnOneHost { name: service.spec.name.to_string(), host: state.hostname(host), recovery })
 }

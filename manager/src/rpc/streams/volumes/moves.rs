@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use swarm_model::{MovePhase, RequestId, Service, Task, VolumeMove, VolumeNotice, VolumeNoticeKind};
 use swarm_os::now_ms;
-use swarm_planner::{MoveHindrance, MoveResult, move_hindrance, move_result};
+use swarm_planner::{MoveHindrance, MoveResult, move_hindrance, move_result, volumes_moving_with};
 use swarm_proto::stream::StreamSender;
 use swarm_proto::v1::{self, MoveStage, node_volume_request::Action};
 use swarm_services::data_left_behind;
@@ -93,10 +93,10 @@ fn plan(state: &State, call: VolumeCall<'_>, id: RequestId, target: &str) -> Res
     if from == to {
         return Err(Status::already_exists(format!("volume {name:?} is already on {}", state.hostname(to))));
     }
-    let begin = BeginMove { id, volumes: state.volumes_tied_to(from, name), from, to };
+    let begin = BeginMove { id, volumes: volumes_moving_with(state, from, name), from, to };
     state.check_move(&begin).map_err(|e| refusal(&e))?;
     check_nothing_is_hidden(state, &begin)?;
-    match move_hindrance(state, &begin.volumes, from, to) {
+    match move_hindrance(state, &begin.volumes, from, to, now_ms()) {
         Some(MoveHindrance::Outage(reason) | MoveHindrance::Permanent(reason)) => {
             Err(Status::failed_precondition(format!(
                 "cannot move volume {name:?} to {}: {reason}",

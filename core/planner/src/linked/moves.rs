@@ -1,0 +1,127 @@
+//! Makes a volume move take along the services without which the volume's users do not work.
+
+use super::group::Group;
+use super::reunion::{Stray, strays};
+use super::ties::Tie;
+use crate::move_result::MoveResult;
+use crate::obstacle::{Prospect, mismatch};
+use crate::pace::has_been_tried;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use swarm_model::{Node, NodeId, REUNION_LEVEL, Service, Task, VolumeMove};
+use swarm_state::State;
+
+/// The groups of the services that mount these volumes of the node. Below `REUNION_LEVEL`, the leader may move none of their tasks.
+fn groups<'a>(state: &'a State, node: NodeId, volumes: &BTreeSet<String>) -> Vec<Group<'a>> {
+    if state.feature_level() < REUNION_LEVEL {
+        return Vec::new();
+    }
+    let mounts = state.mounts_on(node).into_iter();
+    let users = mounts.filter(|(_, names)| names.iter().any(|name| volumes.contains(name)));
+    let groups = Group::distinct(state, users.map(|(service, _)| &*service.spec), Group::inseparable);
+    groups.into_iter().filter(|group| group.members.len() > 1).collect()
+}
+
+/// A volume, and all others that have to leave the node with it.
+pub fn volumes_moving_with(state: &State, node: NodeId, name: &str) -> BTreeSet<String> {
+    let mut volumes = state.volumes_tied_to(node, name);
+    let groups = groups(state, node, &volumes);
+    let members = BTreeSet::from_iter(groups.iter().flat_map(Group::specs).map(|spec| &spec.name));
+    let mounts =
+        state.mounts_on(node).into_iter().filter(|(service, _)| members.contains(&service.spec.name));
+    for name in mounts.flat_map(|(_, names)| names) {
+        if !volumes.contains(&name) {
+            volumes.extend(state.volumes_tied_to(node, &name));
+        }
+    }
+    volumes
+}
+
+/// Why a linked service without a volume could not follow.
+pub fn left_behind(
+    state: &State,
+    volumes: &BTreeSet<String>,
+    from: NodeId,
+    to: NodeId,
+    now_ms: u64,
+) -> Option<String> {
+    let (from, to) = (state.node(&from)?, state.node(&to)?);
+    let groups = groups(state, from.id, volumes);
+    let members = groups.iter().flat_map(|group| &group.members);
+    let mut followers = members.filter(|member| member.service.spec.local_volumes.is_empty());
+    followers.find_map(|member| {
+        let service = member.replicated(state)?;
+        let here = member.ties(state).into_iter().filter(|(node, _)| *node == from.id);
+        let why = why_it_stays(state, service, here.map(|(_, tie)| tie).max()?, [from, to], now_ms)?;
+        Some(format!("service \"{}\" has to run beside the volume's users, but {why}", service.spec.name))
+    })
+}
+
+fn why_it_stays(
+    state: &State,
+    service: &Service,
+    tie: Tie,
+    [from, to]: [&Node; 2],
+    now_ms: u64,
+) -> Option<String> {
+    if let Some(obstacle) = mismatch(state, &service.spec, to) {
+        return Some(format!("{}; first let the service run on both nodes", obstacle.describe(&to.hostname)));
+    }
+    if tie > Tie::Task && !from.is_drained() {
+        let (source, target) = (&from.hostname, &to.hostname);
+        return Some(format!(
+            "it uses files or ports of {source}; prepare those on {target}, then drain {source} and repeat the move"
+        ));
+    }
+    if service.is_in_update() || service.is_paused() {
+        return Some("its update has not finished".into());
+    }
+    let task = state.tasks_of(&service.id).find(|task| task.is_live() && task.node == from.id)?;
+    let has_followed = state.tasks_of(&service.id).any(|task| task.is_live() && task.node == to.id);
+    let blocked = Stray { service, task, home: to }.obstacle(state, now_ms).filter(|_| !has_followed)?;
+    (blocked.prospect != Prospect::Soon).then(|| format!("there is {}", blocked.reason))
+}
+
+/// Whether the linked services without a volume have followed a completed move.
+pub fn followers_result(state: &State, record: &VolumeMove, now_ms: u64) -> MoveResult {
+    let groups = groups(state, record.to, &record.volumes);
+    let services =
+        groups.iter().flat_map(|group| &group.members).filter_map(|member| member.replicated(state));
+    let is_any_moving = services
+        .flat_map(|service| state.tasks_of(&service.id))
+        .any(|task| task.is_live() && task.moves_to.is_some());
+    let proxies = groups.iter().flat_map(|group| &group.members).filter(|member| member.service.is_proxy());
+    let of_proxies = proxies.filter_map(|proxy| Group::of_finder(state, proxy.replicated(state)?));
+    let found = of_proxies.flat_map(|group| strays(&group, now_ms));
+    let followers = Vec::from_iter(found.filter(|stray| stray.home.id == record.to));
+    let failure = followers.iter().find_map(|stray| {
+        let why = failure(state, stray, record, now_ms)?;
+        Some(format!(
+            "service \"{}\" cannot follow to {}: {why}",
+            stray.service.spec.name, stray.home.hostname
+        ))
+    });
+    match failure {
+        Some(reason) => MoveResult::Failed(reason),
+        None if followers.is_empty() && !is_any_moving => MoveResult::Stable,
+        None => MoveResult::Pending,
+    }
+}
+
+/// `None` while it moves, or is about to.
+fn failure(state: &State, stray: &Stray<'_>, record: &VolumeMove, now_ms: u64) -> Option<String> {
+    if stray.task.moves_to.is_some() {
+        return None;
+    }
+    let is_failed_successor =
+        |task: &&Task| task.node == record.to && task.revision > record.revision && has_been_tried(task);
+    if let Some(failed) = state.tasks_in(&stray.service.id, stray.task.slot_id()).find(is_failed_successor) {
+        return Some(failed.status.without_details().failure_message().into());
+    }
+    stray
+        .obstacle(state, now_ms)
+        .filter(|blocked| blocked.prospect != Prospect::Soon)
+        .map(|blocked| blocked.reason)
+}

@@ -1,0 +1,195 @@
+//! Moves tasks back to the services that they find, or are found by, through the Docker socket.
+//!
+//! Such a group comes apart if a drain is undone halfway, a lost node returns between two replacements, or a volume moves. The moves are
+//! those of a rebalance: the new task starts first, and the old one stays if that fails. No task leaves a node on which its group has more
+//! than tasks, so no files are left behind.
+
+use super::group::Group;
+use super::ties::{Tie, Ties, firmest};
+use crate::choose::{Candidates, Request};
+use crate::load::Loads;
+use crate::obstacle::Blocked;
+use crate::pace::has_been_tried;
+use crate::presence::is_task_lost;
+use crate::slots::ServiceView;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use swarm_model::{Node, NodeId, REUNION_LEVEL, Service, ServiceId, Task, TaskId};
+use swarm_state::{Command, MAX_MOVES_PER_COMMAND, MoveTasks, State};
+
+/// The pause before a move that was canceled is tried again.
+const RETRY_MS: u64 = 5 * 60_000;
+
+/// A running task that is apart from its group.
+pub struct Stray<'a> {
+    pub service: &'a Service,
+    pub task: &'a Task,
+    pub home: &'a Node,
+}
+
+/// When the plans of one service have asked for each move, on the leader's steady clock.
+#[derive(Debug, Clone, Default)]
+pub struct Reunions(BTreeMap<(TaskId, NodeId), u64>);
+
+impl Reunions {
+    /// Covers the whole stack, because no event tells a service that the others have left it.
+    pub fn plan(&mut self, view: &ServiceView<'_>, steady_ms: u64) -> Vec<Command> {
+        let earlier = core::mem::take(&mut self.0);
+        let mut commands = BTreeMap::new();
+        for group in socket_groups(view.state, view.service) {
+            let strays = strays(&group, view.now_ms);
+            let asked = strays.iter().filter_map(|stray| earlier.get_key_value(&stray.step()));
+            self.0.extend(asked.filter(|(_, asked_ms)| steady_ms.saturating_sub(**asked_ms) < RETRY_MS));
+            for stray in movable(&group, strays, view.now_ms) {
+                self.ask(&stray, steady_ms, &mut commands);
+            }
+        }
+        commands.into_values().map(Command::MoveTasks).collect()
+    }
+
+    fn ask(&mut self, stray: &Stray<'_>, steady_ms: u64, commands: &mut BTreeMap<ServiceId, MoveTasks>) {
+        let service = stray.service;
+        let is_full =
+            commands.get(&service.id).is_some_and(|command| command.moves.len() >= MAX_MOVES_PER_COMMAND);
+        if !is_full && !self.0.contains_key(&stray.step()) {
+            self.0.insert(stray.step(), steady_ms);
+            let empty = MoveTasks { service: service.id, if_revision: service.revision, moves: Vec::new() };
+            commands.entry(service.id).or_insert(empty).moves.push(stray.step());
+        }
+    }
+}
+
+/// The groups of the services in this one's stack that use the Docker socket.
+pub fn socket_groups<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = Group<'a>> {
+    let finders = service.stack.iter().flat_map(|stack| state.peer_finders(stack));
+    finders.filter_map(|finder| Group::of_finder(state, finder))
+}
+
+/// True if the task is moving, and would then be apart from its group, as when the volume that it follows has turned back.
+pub fn is_off_course(view: &ServiceView<'_>, task: &Task) -> bool {
+    let mut strays = socket_groups(view.state, view.service).flat_map(|group| strays(&group, view.now_ms));
+    Group::of(view.state, &view.service.spec).is_some()
+        && !strays.any(|stray| stray.task.id == task.id && Some(stray.home.id) == task.moves_to)
+}
+
+/// The strays that can move now. A proxy moves only if all others can, because it would leave them without visitors.
+fn movable<'a>(group: &Group<'a>, strays: Vec<Stray<'a>>, now_ms: u64) -> Vec<Stray<'a>> {
+    if strays.is_empty() || !may_reunite(group) {
+        return Vec::new();
+    }
+    let finder = group.specs().next().map(|spec| &spec.name);
+    let moves_finder = strays.iter().any(|stray| Some(&stray.service.spec.name) == finder);
+    let can_move = |stray: &Stray<'a>| stray.obstacle(group.state, now_ms).is_none();
+    let (free, blocked): (Vec<_>, Vec<_>) = strays.into_iter().partition(can_move);
+    if moves_finder && !blocked.is_empty() { Vec::new() } else { free }
+}
+
+/// An upgrade replaces no container, so a group that was apart before stays so until one of its tasks is replaced anyway. And a task
+/// that starts before the others may fail for that reason alone.
+fn may_reunite(group: &Group<'_>) -> bool {
+    let state = group.state;
+    let Some(cluster) = state.cluster().filter(|cluster| cluster.feature_level >= REUNION_LEVEL) else {
+        return false;
+    };
+    let services = Vec::from_iter(group.members.iter().filter_map(|member| member.replicated(state)));
+    let live =
+        || services.iter().flat_map(|service| state.tasks_of(&service.id)).filter(|task| task.is_live());
+    let mut slots = BTreeSet::new();
+    let has_started = |task: &Task| task.is_running() || task.status.is_periodic() || has_been_tried(task);
+    let is_changing =
+        |service: &&Service| service.is_in_update() || state.release_involving(service).is_some();
+    let mut volumes = group.members.iter().flat_map(|member| member.volumes(state));
+    live().any(|task| task.created_ms >= cluster.reunites_since_ms)
+        && live().all(|task| has_started(task) && task.moves_to.is_none())
+        && live().all(|task| slots.insert((task.service, task.slot)))
+        && !services.iter().any(is_changing)
+        && volumes.all(|(volume, node)| volume.node == node)
+}
+
+/// `group`: from [`Group::of_finder`].
+pub fn strays<'a>(group: &Group<'a>, now_ms: u64) -> Vec<Stray<'a>> {
+    let state = group.state;
+    let layout = Layout::of(group);
+    let Some(home) = layout.home().and_then(|node| state.node(&node)) else { return Vec::new() };
+    let is_leaving = |task: &Task| {
+        state.node(&task.node).is_none_or(Node::is_drained) || is_task_lost(state, task, now_ms)
+    };
+    let is_stray = |task: &&Task| {
+        task.is_live() && task.is_running() && task.volumes.is_empty() && layout.gives_way(task.node, home.id)
+    };
+    // Only a proxy is needed by its peers.
+    let movers = if layout.is_of_proxy { group.members.len() } else { 1 };
+    let mut strays = Vec::new();
+    for service in group.members.iter().take(movers).filter_map(|member| member.replicated(state)) {
+        let tasks = state.tasks_of(&service.id).filter(is_stray).filter(|task| !is_leaving(task));
+        strays.extend(tasks.map(|task| Stray { service, task, home }));
+    }
+    strays
+}
+
+/// Where a service that uses the Docker socket is, and where its peers are.
+struct Layout {
+    is_of_proxy: bool,
+    finder: Ties,
+    peers: Ties,
+    /// The nodes to which volumes have moved from one of the finder's.
+    moved_to: BTreeSet<NodeId>,
+}
+
+impl Layout {
+    fn of(group: &Group<'_>) -> Self {
+        let state = group.state;
+        let finder = firmest(group.members.iter().take(1).flat_map(|member| member.ties(state)));
+        let has_left_finder = |name: &str| finder.keys().any(|node| state.is_outdated_copy(*node, name));
+        let volumes = group.members.iter().flat_map(|member| member.volumes(state));
+        let moved_to =
+            volumes.filter(|(volume, _)| has_left_finder(&volume.name)).map(|(_, node)| node).collect();
+        Self { is_of_proxy: group.is_of_proxy(), finder, peers: group.ties_of_others(), moved_to }
+    }
+
+    /// The node on which the group gathers.
+    fn home(&self) -> Option<NodeId> {
+        let rank = |node: &NodeId| {
+            let own = self.finder.get(node).copied();
+            (
+                own > Some(Tie::Task),
+                self.moved_to.contains(node),
+                self.serves(*node),
+                self.peers.get(node),
+                own,
+            )
+        };
+        self.finder.keys().chain(self.peers.keys()).copied().max_by_key(rank)
+    }
+
+    /// True if the tasks on a node go to `home`. A proxy leaves those that it serves only to follow a volume, and takes them along.
+    fn gives_way(&self, node: NodeId, home: NodeId) -> bool {
+        let is_loose = self.finder.get(&node).max(self.peers.get(&node)) == Some(&Tie::Task);
+        node != home && is_loose && (!self.serves(node) || self.moved_to.contains(&home))
+    }
+
+    fn serves(&self, node: NodeId) -> bool {
+        self.is_of_proxy && self.finder.contains_key(&node) && self.peers.contains_key(&node)
+    }
+}
+
+impl<'a> Stray<'a> {
+    fn step(&self) -> (TaskId, NodeId) {
+        (self.task.id, self.home.id)
+    }
+
+    /// Why its home cannot take it now.
+    pub fn obstacle(&self, state: &'a State, now_ms: u64) -> Option<Blocked> {
+        let Self { service, task, home } = *self;
+        let view = ServiceView::new(state, service, now_ms);
+        let request = Request {
+            slot: task.slot_id(),
+            version: task.version,
+            spec: service.spec_of(task.version)?,
+            replaces: &[],
+            stops_first: false,
+            destination: Some(home),
+        };
+        Candidates::new(&view, Loads::new(&view)).choose(&request).err()
+    }
+}

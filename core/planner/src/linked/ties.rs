@@ -1,0 +1,102 @@
+//! Says how firmly the members of a group are tied to their nodes. Whatever is tied less firmly waits for the rest, or follows it.
+
+use super::group::{Group, Member, concurrent_tasks, has_files};
+use crate::obstacle::mismatch;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use swarm_model::{NodeId, NodeState, Service, Task};
+use swarm_services::LocalFiles;
+use swarm_state::State;
+
+/// What a service has on a node. Later variants are firmer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Tie {
+    /// A task that would do the same on any node.
+    Task,
+    /// A task with ports or paths of its host, which may differ on another one.
+    Host,
+    /// A task with files that it gives up if the node stays away.
+    Files,
+    /// A task with files that only a drain takes it from.
+    EssentialFiles,
+    /// No other node satisfies its constraints.
+    Constraints,
+    Volume,
+}
+
+/// The firmest tie on each node.
+pub type Ties = BTreeMap<NodeId, Tie>;
+
+impl Tie {
+    pub fn of_task(state: &State, member: &Member<'_>, task: &Task) -> Self {
+        let files = state.service(&task.service).map(|service| LocalFiles::of(service, task));
+        let files = files.unwrap_or_default();
+        if files.are_essential() {
+            Self::EssentialFiles
+        } else if has_files(task) || !files.is_empty() {
+            Self::Files
+        } else if member.uses_host() {
+            Self::Host
+        } else {
+            Self::Task
+        }
+    }
+
+    /// True if a linked task with the `own` tie stays behind too, while the node is away. Equals do not wait, or each would wait for
+    /// the other.
+    pub fn holds(self, own: Self) -> bool {
+        self >= Self::Files && self > own
+    }
+}
+
+impl Member<'_> {
+    pub fn ties(&self, state: &State) -> Vec<(NodeId, Tie)> {
+        let volumes = self.volumes(state).map(|(volume, _)| (volume.node, Tie::Volume));
+        let spec = self.service.spec;
+        if spec.mode.is_job() || concurrent_tasks(spec) == 0 {
+            return volumes.collect();
+        }
+        let tasks = self.current_tasks(state).into_iter().filter(|task| !is_finished(state, task));
+        let tasks = tasks.map(|task| (task.node, Tie::of_task(state, self, task)));
+        volumes.chain(tasks).chain(self.only_node(state).map(|node| (node, Tie::Constraints))).collect()
+    }
+
+    fn only_node(&self, state: &State) -> Option<NodeId> {
+        let members = state.nodes().filter(|node| node.status.state != NodeState::Disconnected);
+        let mut suitable = members.filter(|node| mismatch(state, self.service.spec, node).is_none());
+        suitable.next().filter(|_| suitable.next().is_none()).map(|node| node.id)
+    }
+}
+
+impl Group<'_> {
+    /// Leaves out the service at which the search began.
+    pub fn ties_of_others(&self) -> Ties {
+        firmest(self.members.iter().skip(1).flat_map(|member| member.ties(self.state)))
+    }
+}
+
+/// True if the task's slot gets no other one.
+fn is_finished(state: &State, task: &Task) -> bool {
+    let slot = state.slot(task.service, task.slot_id()).zip(state.service(&task.service));
+    !task.is_live() && slot.is_none_or(|(slot, service)| slot.runs_of(service.container()).result.is_some())
+}
+
+pub fn firmest<T: Copy + Ord>(found: impl Iterator<Item = (NodeId, T)>) -> BTreeMap<NodeId, T> {
+    let mut by_node = BTreeMap::new();
+    for (node, value) in found {
+        by_node.entry(node).and_modify(|known| *known = value.max(*known)).or_insert(value);
+    }
+    by_node
+}
+
+/// The ties of the services without which this one does not work.
+pub fn ties_of_needed(state: &State, service: &Service) -> Ties {
+    Group::inseparable(state, &service.spec).map(|group| group.ties_of_others()).unwrap_or_default()
+}
+
+/// The tie of another service that would keep the task from starting on another node.
+pub fn holding_tie(state: &State, service: &Service, task: &Task) -> Option<Tie> {
+    let group = Group::inseparable(state, &service.spec)?;
+    let own = Tie::of_task(state, group.members.first()?, task);
+    group.ties_of_others().get(&task.node).copied().filter(|tie| tie.holds(own))
+}
