@@ -20,7 +20,8 @@
 //! `presence` says whether a node is there, and `grace` probes its host. `absent` decides whether a task may start or stop while a node
 //! is away, with the help of `callers` and `admission`. `patience` decides when the tasks of a lost node are replaced, `lost` when they
 //! stop, and `outage` whether the leader may be the one that was cut off. `copies` finds other nodes with their files.
-//! `linked` keeps services that share files on one node, and `writers` finds the stacks that must not share any.
+//! `linked` keeps services that share files on one node, `reunion` brings them back there, and `followers` takes them along with a volume.
+//! `writers` finds the stacks that must not share any.
 //! `open_requests` decides when a stopping task has finished its requests. `backups` schedules backups, and plans restores.
 //!
 //! The crate is `no_std`, so it has no I/O, clocks or randomness.
@@ -43,6 +44,7 @@ mod copies;
 mod counts;
 mod drain;
 mod drain_order;
+mod followers;
 mod gate;
 mod grace;
 mod hook;
@@ -70,6 +72,7 @@ mod rehearsal;
 mod release;
 mod release_backends;
 mod replace;
+mod reunion;
 mod revival;
 mod rollout;
 mod room;
@@ -104,9 +107,10 @@ pub use copies::{Copies, CopySearch};
 pub use counts::{count_running, count_wanted, finished_slots, is_down};
 pub use drain::{DrainPhase, DrainSlot, drain_status};
 use drain_order::DrainOrder;
+pub use followers::{followers, volumes_moving_with};
 pub use grace::HostWatch;
 pub use image_cleanup::ImageCleanup;
-pub use linked::{Tie, holding_tie, link_warnings, split_groups, volumes_moving_with};
+pub use linked::{Tie, holding_tie, link_warnings, split_groups};
 pub use move_result::{MoveResult, move_result};
 pub use node_removal::{must_stay_worker, removal_losses};
 pub use obstacle::{Prospect, UnsuitableNodes, WaitCause, Waiting, mismatch, unavailability};
@@ -169,7 +173,7 @@ pub fn plan(
     let mut commands = commands::from_decisions(&view, steps.changes, judgment.verdict);
     commands.extend(hook.command);
     if commands.is_empty() {
-        commands = timers.reunions.plan(&view, now.steady_ms);
+        commands = reunion::plan(&view, &mut timers.asked_moves, now.steady_ms);
     }
     Plan {
         due_in_ms: [

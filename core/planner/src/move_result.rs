@@ -1,6 +1,6 @@
 //! Decides whether the tasks of a volume work on the node to which it has moved.
 
-use crate::linked::followers_result;
+use crate::followers::have_followed;
 use crate::task_result::{GAVE_UP, TaskResult, is_stuck, task_result};
 use crate::waiting::waiting;
 use alloc::format;
@@ -43,7 +43,14 @@ pub fn move_result(
             failed @ MoveResult::Failed(_) => return failed,
         }
     }
-    if result == MoveResult::Stable { followers_result(state, record, now_ms) } else { result }
+    if result != MoveResult::Stable {
+        return result;
+    }
+    match have_followed(state, record, now_ms) {
+        Ok(true) => MoveResult::Stable,
+        Ok(false) => MoveResult::Pending,
+        Err(reason) => MoveResult::Failed(reason),
+    }
 }
 
 fn of_slot(state: &State, service: &Service, id: SlotId, node: NodeId, now_ms: u64) -> MoveResult {

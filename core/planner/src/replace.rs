@@ -13,7 +13,7 @@ use crate::backend_wait::check_backends;
 use crate::budget::{Budget, Stage};
 use crate::callers::{paused_hand_overs, wait_for_caller};
 use crate::classify::{Replacement, SlotTasks, keeps_failing};
-use crate::linked::is_off_course;
+use crate::linked::check_departure;
 use crate::lost::{is_confirmed, is_kept, returning_for_ms};
 use crate::memory::MemoryReports;
 use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting, unavailability};
@@ -22,6 +22,7 @@ use crate::patience::{Patience, Wait};
 use crate::place::Placer;
 use crate::prerequisites::check_prerequisites;
 use crate::rebalance::FailingNodes;
+use crate::reunion::is_off_course;
 use crate::side_by_side::{Fit, SideBySide, is_any_on_trial, is_only_running, is_room_borrowed, may_any_fit};
 use crate::site_findings::SiteFindings;
 use crate::slots::ServiceView;
@@ -106,8 +107,11 @@ impl<'v, 'a> Replacer<'v, 'a> {
             None if new.is_held => {
                 self.release(target, new).map_err(|blocked| self.with_lack_of_memory(blocked, new))?
             }
-            Some((old, _)) if self.pace.has_run_for_monitor(new) => {
+            Some((old, why)) if self.pace.has_run_for_monitor(new) => {
                 self.absent_nodes.check_stop(old, Successor::Running)?;
+                if why == Replacement::Evicted {
+                    check_departure(self.view.state, self.view.service, old)?;
+                }
                 if self.goes_beside(target) && self.is_on_trial(target) {
                     self.side_by_side.stop_with_the_others(old);
                 } else {
@@ -480,6 +484,9 @@ impl<'v, 'a> Replacer<'v, 'a> {
             self.backends.get_or_init(|| check_backends(self.view, self.sites)).clone()?;
         }
         let is_moved = matches!(target.tasks.old, Some((_, Replacement::Evicted | Replacement::Rebalanced)));
+        if old.is_running() && is_moved {
+            check_departure(self.view.state, self.view.service, old)?;
+        }
         if old.is_running() && is_moved && self.budget.may_take_down() {
             let unstable = self.unstable.get_or_insert_with(|| UnstableSlots::of(self.view, &mut self.pace));
             unstable.check(&self.budget, target.slot.id)?;

@@ -6,13 +6,12 @@
 use crate::backend_wait::BackendWait;
 use crate::copies::Copies;
 use crate::joint_update::JointUpdate;
-use crate::linked::Reunions;
 use crate::memory::MemoryReports;
 use crate::site_findings::SiteFindings;
 use crate::site_trial::SiteTrial;
 use crate::slots::ServiceView;
 use alloc::collections::BTreeMap;
-use swarm_model::{JobRun, Revision, Task, TaskId, TaskStatus};
+use swarm_model::{JobRun, NodeId, Revision, Task, TaskId, TaskStatus};
 
 /// A run may have succeeded while there was no leader. Its nodes get this long to report that to a new one.
 const REPORT_GRACE_MS: u64 = 30_000;
@@ -28,6 +27,9 @@ pub struct Now {
     pub steady_ms: u64,
 }
 
+/// When `reunion` has asked for the move of a task to a node, on the steady clock.
+pub(crate) type AskedMoves = BTreeMap<(TaskId, NodeId), u64>;
+
 /// The leader's timers for one service.
 #[derive(Debug, Clone, Default)]
 pub struct Timers {
@@ -40,7 +42,7 @@ pub struct Timers {
     lost_since_ms: Option<u64>,
     pub(crate) memory: MemoryReports,
     pub copies: Copies,
-    pub(crate) reunions: Reunions,
+    pub(crate) asked_moves: AskedMoves,
     site_trial: SiteTrial,
     joint_update: JointUpdate,
     backend_wait: BackendWait,

@@ -5,7 +5,7 @@
 //! fail on the target, the move turns around.
 
 use crate::absent::{AbsentNodes, Successor};
-use crate::linked::left_behind;
+use crate::followers::left_behind;
 use crate::move_result::{MoveResult, move_result};
 use crate::obstacle::{Obstacle, Prospect, mismatch, unavailability};
 use crate::presence::Presence;

@@ -2087,6 +2087,9 @@ pub struct MoveProgress {
     /// set if the tasks have failed on the target; `from` and `to` are then swapped
     #[prost(string, tag = "11")]
     pub return_reason: ::prost::alloc::string::String,
+    /// linked services that move after the copy; only as `size`
+    #[prost(string, repeated, tag = "12")]
+    pub followers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelMove {}

@@ -84,6 +84,9 @@ impl Follower<'_> {
                     if args.dry_run { "Would move" } else { "Moving" },
                     move_plan(&progress)
                 ))?;
+                if !progress.followers.is_empty() {
+                    say(&format!("note: these linked services move too: {}", progress.followers.join(", ")));
+                }
                 let from = &progress.from;
                 progress
                     .left_behind

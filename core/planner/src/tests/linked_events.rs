@@ -40,6 +40,13 @@ impl Cluster {
         cluster
     }
 
+    fn restore_nodes(&mut self) {
+        for node in 0..NODES {
+            self.connect(node);
+            self.set_availability(node, Availability::Active);
+        }
+    }
+
     fn set_zone_of_h0(&mut self, zone: &str) {
         let update =
             NodeUpdate { labels_add: Labels::from([("zone".into(), zone.into())]), ..NodeUpdate::default() };
@@ -98,17 +105,36 @@ fn reader_leaves_a_drained_node_only_after_its_writer() {
 }
 
 #[test]
+fn drain_stops_no_task_of_a_group_until_all_replacements_run() {
+    for (first, second) in [(proxy(&[SOCKET]), app()), (uploads("shop_web"), uploads("shop_worker"))] {
+        let mut cluster = Cluster::with_services([first, second]);
+        let old = cluster.live(2)[0].id;
+        cluster.missing = "web";
+        cluster.set_availability(0, Availability::Drain);
+        for _ in 0..20 {
+            cluster.advance();
+        }
+        assert!(cluster.state.task(&old).unwrap().is_live());
+        cluster.missing = "none";
+        cluster.report_status(cluster.live(1).iter().find(|task| task.node != id(0)).unwrap().id, |status| {
+            TaskStatus { failures: 0, ..status }
+        });
+        cluster.settle();
+        assert_eq!(cluster.places(), ["h1", "h1"]);
+    }
+}
+
+#[test]
 fn drain_that_is_undone_at_any_point_leaves_the_group_together() {
     for steps in 0..12 {
         let mut cluster = Cluster::with_services([proxy(&[SOCKET]), app(), service("shop_api", &[])]);
-        cluster.missing = "web";
+        cluster.update(1, |spec| spec.update.monitor_ms = 60_000);
+        cluster.settle();
         cluster.set_availability(0, Availability::Drain);
         for _ in 0..steps {
             cluster.advance();
         }
         cluster.set_availability(0, Availability::Active);
-        cluster.lead();
-        cluster.missing = "none";
         cluster.settle();
         let [proxy, app, api] = cluster.places();
         assert!(proxy == app && app == api && proxy.len() == 2, "{steps} steps: {proxy}, {app}, {api}");
@@ -235,6 +261,7 @@ fn volume_move_takes_the_whole_group() {
     for mounts in [&[SOCKET][..], &[SOCKET, "acme:/acme"]] {
         let mut cluster = Cluster::with_services([app_with_data(), proxy(mounts), service("shop_api", &[])]);
         assert_eq!(cluster.why_no_move(), "None");
+        assert!(followers(&cluster.state, id(0), &BTreeSet::from(["data".into()])).contains("shop_api"));
         assert_eq!(cluster.begin_move(MOVE, 0, 3), Reply::Done);
         assert!((0..80).any(|_| !cluster.step_move()), "the move does not end");
         assert_eq!(cluster.places(), ["h3"; 3]);
@@ -287,4 +314,38 @@ fn group_with_host_paths_follows_a_volume_from_a_drained_node() {
     cluster.begin_move(MOVE, 0, 3);
     cluster.finish_move();
     assert_eq!(cluster.places(), ["h3", "h3"]);
+}
+
+#[test]
+fn proxy_ends_beside_its_peers_after_any_events() {
+    for seed in 0..12 {
+        let mut drawn = seed << 32;
+        let mut below = |limit: u8| u64::from(draw(&mut drawn)[3] % limit);
+        let mut web = if below(4) == 0 { proxy(&[SOCKET, "acme:/acme"]) } else { proxy(&[SOCKET]) };
+        web.update.monitor_ms = 1_000 + 60_000 * below(2);
+        let app = if below(4) == 0 { app_with_data() } else { app() };
+        let mut cluster = Cluster::with_services([web, app, service("shop_api", &[])]);
+        let mut events = Vec::new();
+        for _ in 0..8 {
+            let (event, service, steps) = (below(8), below(3) + 1, below(6));
+            events.push((event, service, steps));
+            let node = if cluster.live(service).is_empty() { 0 } else { cluster.node_of(service) };
+            match event {
+                0 | 1 => cluster.set_availability(node, Availability::Drain),
+                2 => cluster.set_availability(node, Availability::Pause),
+                3 => cluster.lose(node),
+                4 => cluster.scale(3, service as u32),
+                5 => cluster.update(service, |spec| spec.template = format!("{} ", spec.template).into()),
+                _ => cluster.restore_nodes(),
+            }
+            for _ in 0..steps {
+                cluster.advance();
+            }
+        }
+        cluster.restore_nodes();
+        cluster.settle();
+        let running = cluster.running();
+        let hosts = BTreeSet::from_iter(running.values().flatten());
+        assert!(running.len() == 3 && hosts.len() == 1, "seed {seed}, {events:?}: {running:?}");
+    }
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use swarm_model::{MovePhase, RequestId, Service, Task, VolumeMove, VolumeNotice, VolumeNoticeKind};
 use swarm_os::now_ms;
-use swarm_planner::{MoveHindrance, MoveResult, move_hindrance, move_result, volumes_moving_with};
+use swarm_planner::{MoveHindrance, MoveResult, followers, move_hindrance, move_result, volumes_moving_with};
 use swarm_proto::stream::StreamSender;
 use swarm_proto::v1::{self, MoveStage, node_volume_request::Action};
 use swarm_services::data_left_behind;
@@ -35,7 +35,13 @@ pub(super) async fn begin_and_follow(
     let begin = ctx.replica.read(|state| plan(state, call, id, &request.target))?;
     let size = Some(check_nodes(ctx, &begin).await?);
     let left_behind = ctx.replica.read(|state| left_behind(state, &begin));
-    let first = v1::MoveProgress { size, left_behind, ..ctx.replica.read(|state| describe(state, &begin)) };
+    let followers = Vec::from_iter(ctx.replica.read(|state| followers(state, begin.from, &begin.volumes)));
+    let first = v1::MoveProgress {
+        size,
+        left_behind,
+        followers,
+        ..ctx.replica.read(|state| describe(state, &begin))
+    };
     if request.dry_run {
         return client.message(&first).await;
     }

@@ -1,17 +1,17 @@
 //! Moves tasks back to the services that they find, or are found by, through the Docker socket.
 //!
 //! Such a group comes apart if a drain is undone halfway, a lost node returns between two replacements, or a volume moves. The moves are
-//! those of a rebalance: the new task starts first, and the old one stays if that fails. No task leaves a node on which its group has more
-//! than tasks, so no files are left behind.
+//! those of a rebalance: the new task starts first, and the old one stays if that fails. No task leaves a node on which its group has
+//! volumes, files or host ports, so nothing is left behind.
 
-use super::group::Group;
-use super::ties::{Tie, Ties, firmest};
 use crate::choose::{Candidates, Request};
+use crate::linked::{Group, Tie, Ties, firmest};
 use crate::load::Loads;
 use crate::obstacle::Blocked;
 use crate::pace::has_been_tried;
 use crate::presence::is_task_lost;
 use crate::slots::ServiceView;
+use crate::timers::AskedMoves;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use swarm_model::{Node, NodeId, REUNION_LEVEL, Service, ServiceId, Task, TaskId};
@@ -27,40 +27,35 @@ pub struct Stray<'a> {
     pub home: &'a Node,
 }
 
-/// When the plans of one service have asked for each move, on the leader's steady clock.
-#[derive(Debug, Clone, Default)]
-pub struct Reunions(BTreeMap<(TaskId, NodeId), u64>);
-
-impl Reunions {
-    /// Covers the whole stack, because no event tells a service that the others have left it.
-    pub fn plan(&mut self, view: &ServiceView<'_>, steady_ms: u64) -> Vec<Command> {
-        let earlier = core::mem::take(&mut self.0);
-        let mut commands = BTreeMap::new();
-        for group in socket_groups(view.state, view.service) {
-            let strays = strays(&group, view.now_ms);
-            let asked = strays.iter().filter_map(|stray| earlier.get_key_value(&stray.step()));
-            self.0.extend(asked.filter(|(_, asked_ms)| steady_ms.saturating_sub(**asked_ms) < RETRY_MS));
-            for stray in movable(&group, strays, view.now_ms) {
-                self.ask(&stray, steady_ms, &mut commands);
+/// Covers the whole stack, because no event tells a service that the others have left it.
+pub fn plan(view: &ServiceView<'_>, asked: &mut AskedMoves, steady_ms: u64) -> Vec<Command> {
+    let mut recent = core::mem::take(asked);
+    recent.retain(|_, asked_ms| steady_ms.saturating_sub(*asked_ms) < RETRY_MS);
+    let mut commands = BTreeMap::new();
+    for group in socket_groups(view.state, view.service) {
+        let strays = strays(&group, view.now_ms);
+        asked.extend(strays.iter().filter_map(|stray| recent.get_key_value(&stray.step())));
+        for stray in movable(&group, strays, view.now_ms) {
+            if !asked.contains_key(&stray.step()) && add_move(&mut commands, &stray) {
+                asked.insert(stray.step(), steady_ms);
             }
         }
-        commands.into_values().map(Command::MoveTasks).collect()
     }
+    commands.into_values().map(Command::MoveTasks).collect()
+}
 
-    fn ask(&mut self, stray: &Stray<'_>, steady_ms: u64, commands: &mut BTreeMap<ServiceId, MoveTasks>) {
-        let service = stray.service;
-        let is_full =
-            commands.get(&service.id).is_some_and(|command| command.moves.len() >= MAX_MOVES_PER_COMMAND);
-        if !is_full && !self.0.contains_key(&stray.step()) {
-            self.0.insert(stray.step(), steady_ms);
-            let empty = MoveTasks { service: service.id, if_revision: service.revision, moves: Vec::new() };
-            commands.entry(service.id).or_insert(empty).moves.push(stray.step());
-        }
-    }
+/// Returns false if the service's command is full.
+fn add_move(commands: &mut BTreeMap<ServiceId, MoveTasks>, stray: &Stray<'_>) -> bool {
+    let empty =
+        MoveTasks { service: stray.service.id, if_revision: stray.service.revision, moves: Vec::new() };
+    let moves = &mut commands.entry(stray.service.id).or_insert(empty).moves;
+    let has_room = moves.len() < MAX_MOVES_PER_COMMAND;
+    moves.extend(has_room.then(|| stray.step()));
+    has_room
 }
 
 /// The groups of the services in this one's stack that use the Docker socket.
-pub fn socket_groups<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = Group<'a>> {
+fn socket_groups<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = Group<'a>> {
     let finders = service.stack.iter().flat_map(|stack| state.peer_finders(stack));
     finders.filter_map(|finder| Group::of_finder(state, finder))
 }

@@ -1,14 +1,12 @@
 //! Makes a volume move take along the services without which the volume's users do not work.
 
-use super::group::Group;
-use super::reunion::{Stray, strays};
-use super::ties::Tie;
-use crate::move_result::MoveResult;
+use crate::linked::{Group, Tie};
 use crate::obstacle::{Prospect, mismatch};
 use crate::pace::has_been_tried;
+use crate::reunion::{Stray, strays};
 use alloc::collections::BTreeSet;
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{Node, NodeId, REUNION_LEVEL, Service, Task, VolumeMove};
 use swarm_state::State;
@@ -39,6 +37,17 @@ pub fn volumes_moving_with(state: &State, node: NodeId, name: &str) -> BTreeSet<
     volumes
 }
 
+/// The linked services that run on the node without a volume. They move once these volumes have.
+pub fn followers(state: &State, node: NodeId, volumes: &BTreeSet<String>) -> BTreeSet<String> {
+    let groups = groups(state, node, volumes);
+    let members = BTreeSet::from_iter(groups.iter().flat_map(Group::specs).map(|spec| &spec.name));
+    let tasks = state.tasks_on(&node).filter(|task| task.is_live() && task.volumes.is_empty());
+    tasks
+        .filter(|task| members.contains(&task.service_name))
+        .map(|task| task.service_name.to_string())
+        .collect()
+}
+
 /// Why a linked service without a volume could not follow.
 pub fn left_behind(
     state: &State,
@@ -50,8 +59,8 @@ pub fn left_behind(
     let (from, to) = (state.node(&from)?, state.node(&to)?);
     let groups = groups(state, from.id, volumes);
     let members = groups.iter().flat_map(|group| &group.members);
-    let mut followers = members.filter(|member| member.service.spec.local_volumes.is_empty());
-    followers.find_map(|member| {
+    let mut others = members.filter(|member| member.service.spec.local_volumes.is_empty());
+    others.find_map(|member| {
         let service = member.replicated(state)?;
         let here = member.ties(state).into_iter().filter(|(node, _)| *node == from.id);
         let why = why_it_stays(state, service, here.map(|(_, tie)| tie).max()?, [from, to], now_ms)?;
@@ -84,8 +93,8 @@ fn why_it_stays(
     (blocked.prospect != Prospect::Soon).then(|| format!("there is {}", blocked.reason))
 }
 
-/// Whether the linked services without a volume have followed a completed move.
-pub fn followers_result(state: &State, record: &VolumeMove, now_ms: u64) -> MoveResult {
+/// Whether the linked services without a volume have followed a completed move. Fails if one of them cannot.
+pub fn have_followed(state: &State, record: &VolumeMove, now_ms: u64) -> Result<bool, String> {
     let groups = groups(state, record.to, &record.volumes);
     let services =
         groups.iter().flat_map(|group| &group.members).filter_map(|member| member.replicated(state));
@@ -94,20 +103,19 @@ pub fn followers_result(state: &State, record: &VolumeMove, now_ms: u64) -> Move
         .any(|task| task.is_live() && task.moves_to.is_some());
     let proxies = groups.iter().flat_map(|group| &group.members).filter(|member| member.service.is_proxy());
     let of_proxies = proxies.filter_map(|proxy| Group::of_finder(state, proxy.replicated(state)?));
-    let found = of_proxies.flat_map(|group| strays(&group, now_ms));
-    let followers = Vec::from_iter(found.filter(|stray| stray.home.id == record.to));
-    let failure = followers.iter().find_map(|stray| {
-        let why = failure(state, stray, record, now_ms)?;
-        Some(format!(
-            "service \"{}\" cannot follow to {}: {why}",
-            stray.service.spec.name, stray.home.hostname
-        ))
-    });
-    match failure {
-        Some(reason) => MoveResult::Failed(reason),
-        None if followers.is_empty() && !is_any_moving => MoveResult::Stable,
-        None => MoveResult::Pending,
+    let mut is_done = !is_any_moving;
+    for stray in
+        of_proxies.flat_map(|group| strays(&group, now_ms)).filter(|stray| stray.home.id == record.to)
+    {
+        if let Some(why) = failure(state, &stray, record, now_ms) {
+            return Err(format!(
+                "service \"{}\" cannot follow to {}: {why}",
+                stray.service.spec.name, stray.home.hostname
+            ));
+        }
+        is_done = false;
     }
+    Ok(is_done)
 }
 
 /// `None` while it moves, or is about to.
