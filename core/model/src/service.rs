@@ -125,6 +125,15 @@ impl ServiceMode {
         matches!(self, Self::Global | Self::GlobalJob)
     }
 
+    /// How many tasks run at a time. `None` if that depends on the nodes.
+    pub fn concurrent_tasks(self) -> Option<u32> {
+        match self {
+            Self::Replicated { replicas } => Some(replicas),
+            Self::ReplicatedJob { concurrent, completions } => Some(concurrent.min(completions)),
+            Self::Global | Self::GlobalJob => None,
+        }
+    }
+
     /// True if the two are different variants, whatever their counts. An update cannot change a service's kind of mode.
     pub fn is_other_kind(self, other: Self) -> bool {
         core::mem::discriminant(&self) != core::mem::discriminant(&other)

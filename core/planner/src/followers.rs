@@ -8,7 +8,7 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{Node, NodeId, REUNION_LEVEL, Service, Task, VolumeMove};
+use swarm_model::{DnsName, Node, NodeId, REUNION_LEVEL, Service, Task, VolumeMove};
 use swarm_state::State;
 
 /// The groups of the services that mount these volumes of the node. Below `REUNION_LEVEL`, the leader may move none of their tasks.
@@ -22,11 +22,14 @@ fn groups<'a>(state: &'a State, node: NodeId, volumes: &BTreeSet<String>) -> Vec
     groups.into_iter().filter(|group| group.members.len() > 1).collect()
 }
 
+fn member_names<'a>(state: &'a State, node: NodeId, volumes: &BTreeSet<String>) -> BTreeSet<&'a DnsName> {
+    groups(state, node, volumes).iter().flat_map(Group::specs).map(|spec| &spec.name).collect()
+}
+
 /// A volume, and all others that have to leave the node with it.
 pub fn volumes_moving_with(state: &State, node: NodeId, name: &str) -> BTreeSet<String> {
     let mut volumes = state.volumes_tied_to(node, name);
-    let groups = groups(state, node, &volumes);
-    let members = BTreeSet::from_iter(groups.iter().flat_map(Group::specs).map(|spec| &spec.name));
+    let members = member_names(state, node, &volumes);
     let mounts =
         state.mounts_on(node).into_iter().filter(|(service, _)| members.contains(&service.spec.name));
     for name in mounts.flat_map(|(_, names)| names) {
@@ -39,8 +42,7 @@ pub fn volumes_moving_with(state: &State, node: NodeId, name: &str) -> BTreeSet<
 
 /// The linked services that run on the node without a volume. They move once these volumes have.
 pub fn followers(state: &State, node: NodeId, volumes: &BTreeSet<String>) -> BTreeSet<String> {
-    let groups = groups(state, node, volumes);
-    let members = BTreeSet::from_iter(groups.iter().flat_map(Group::specs).map(|spec| &spec.name));
+    let members = member_names(state, node, volumes);
     let tasks = state.tasks_on(&node).filter(|task| task.is_live() && task.volumes.is_empty());
     tasks
         .filter(|task| members.contains(&task.service_name))

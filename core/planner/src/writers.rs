@@ -42,7 +42,7 @@ pub fn new_clashes<'s>(state: &'s State, after: &StoredSpec, before: Option<&Sto
             }
         }
     }
-    // Whoever gives one volume to two services outside any stack means to share it.
+    // Two services without a stack share a volume only on purpose.
     clashes.retain(|clash| {
         clash.harm == Harm::Corruption || stack_name(&after.labels) != stack_name(&clash.other.labels)
     });

@@ -46,7 +46,7 @@ impl<'s> Writer<'s> {
         (!storage.is_empty()).then_some(Self { spec, storage, container: parsed.task.container })
     }
 
-    /// Its files are still its own: a service is scaled to 0 for an export or a repair.
+    /// True if the service is scaled to 0. It still owns its files, because operators stop a service for an export or a repair.
     pub fn is_stopped(&self) -> bool {
         self.spec.mode == (ServiceMode::Replicated { replicas: 0 })
     }

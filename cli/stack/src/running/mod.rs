@@ -13,8 +13,13 @@ pub use file_choice::{COMPOSE_FILE, FileChoice, note_file_choice};
 pub use quotes::{keep_running_values, removed_quotes_warning};
 pub use unset::{LostValue, lost_values, record_defaults};
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use swarm_spec::ServiceSpec;
+
+/// Reads a label that lists names in JSON.
+fn listed_names(spec: &ServiceSpec, label: &str) -> BTreeSet<String> {
+    spec.labels.get(label).and_then(|list| serde_json::from_str(list).ok()).unwrap_or_default()
+}
 
 /// The variables that have a value.
 fn variables(spec: &ServiceSpec) -> BTreeMap<&str, &str> {

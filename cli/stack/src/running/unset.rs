@@ -4,7 +4,7 @@
 //! of the service lists what it was last deployed without. The label is never a reason for an update, and a service without it is
 //! judged by the shape of the running text.
 
-use super::variables;
+use super::{listed_names, variables};
 use crate::dotenv::is_stray_variable;
 use crate::origins::{Gap, Missing, Setting};
 use crate::plan::{Change, Comparison, Deployed, DeployedService, spec_changes};
@@ -63,7 +63,7 @@ pub fn lost_values(name: &str, stack: &Stack, deployed: &Deployed, allowed: &[St
         // Nothing but a variable's name shows that a new service continues another one.
         let applies =
             |gap: &&Gap| known.spec.name == service.name || matches!(gap.setting, Setting::Variable(_));
-        let recorded = recorded_defaults(&known.spec);
+        let recorded = listed_names(&known.spec, DEFAULTS_LABEL);
         let update = Update::new(stack, deployed, service, known);
         for Gap { at, missing, setting, shape } in origins.gaps.iter().filter(applies) {
             let was_missing = missing.recorded_name().is_some_and(|name| recorded.contains(name))
@@ -128,10 +128,6 @@ fn texts(spec: &ServiceSpec, setting: &Setting) -> Vec<String> {
         | Setting::Any => None,
     };
     found.unwrap_or_default()
-}
-
-fn recorded_defaults(spec: &ServiceSpec) -> BTreeSet<String> {
-    spec.labels.get(DEFAULTS_LABEL).and_then(|list| serde_json::from_str(list).ok()).unwrap_or_default()
 }
 
 /// A running service, and what the files would make of it.

@@ -6,7 +6,7 @@ use crate::obstacle::{Blocked, Obstacle, Prospect};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::cmp::Reverse;
-use swarm_model::{Availability, Node, NodeId, NodeState, StoredSpec, Task, TaskId};
+use swarm_model::{Availability, Node, NodeId, StoredSpec, Task, TaskId};
 use swarm_services::Link;
 use swarm_state::State;
 
@@ -84,10 +84,8 @@ impl<'a> Affinity<'a> {
     /// Fails if a service that the task needs has lost the node of its volume. Only an operator knows where that will be restored.
     pub fn check_volumes(&self) -> Result<(), Blocked> {
         let state = self.group.state;
-        let is_gone =
-            |id: &NodeId| state.node(id).is_none_or(|node| node.status.state == NodeState::Disconnected);
         let others = self.needed.iter().flat_map(|group| group.members.iter().skip(1));
-        let lost = others.flat_map(|member| member.volumes(state)).find(|(_, node)| is_gone(node));
+        let lost = others.flat_map(|member| member.volumes(state)).find(|(_, node)| !state.has_member(*node));
         lost.map_or(Ok(()), |(volume, _)| Err(Blocked::by_linked_volume(&volume.hostname)))
     }
 }

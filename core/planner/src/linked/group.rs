@@ -131,7 +131,7 @@ impl<'a> Group<'a> {
     fn reserved(&self) -> Resources {
         let mut reserved = Resources::default();
         for spec in self.specs() {
-            let tasks = u64::from(concurrent_tasks(spec));
+            let tasks = u64::from(spec.mode.concurrent_tasks().unwrap_or(1));
             reserved = reserved.plus(Resources {
                 nano_cpus: spec.reserved.nano_cpus.saturating_mul(tasks),
                 memory_bytes: spec.reserved.memory_bytes.saturating_mul(tasks),
@@ -158,13 +158,13 @@ impl<'a> Member<'a> {
         self.has_host_files() || self.service.spec.host_ports().next().is_some()
     }
 
-    /// Its record, unless it is a job, or has yet to be created.
+    /// Returns the member's service if it exists and is replicated.
     pub fn replicated<'s>(&self, state: &'s State) -> Option<&'s Service> {
         let service = state.service_named(&self.service.spec.name)?;
         matches!(service.spec.mode, ServiceMode::Replicated { .. }).then_some(service)
     }
 
-    /// Its live tasks, or else the last one with a container. That may have prepared the files, or be waiting for its node.
+    /// Returns the live tasks, or else the last task that had a container. That task may have prepared files for the others.
     pub fn current_tasks(&self, state: &'a State) -> Vec<&'a Task> {
         let (live, ended): (Vec<_>, Vec<_>) = self.tasks(state).into_iter().partition(|task| task.is_live());
         let last =
@@ -185,17 +185,9 @@ pub fn has_files(task: &Task) -> bool {
     !task.status.data.local_binds.is_empty()
 }
 
-pub fn concurrent_tasks(spec: &StoredSpec) -> u32 {
-    match spec.mode {
-        ServiceMode::Replicated { replicas } => replicas,
-        ServiceMode::ReplicatedJob { concurrent, completions } => concurrent.min(completions),
-        ServiceMode::Global | ServiceMode::GlobalJob => 1,
-    }
-}
-
 pub fn needs_several_nodes(spec: &StoredSpec) -> bool {
     let most_on_node = spec.fixed_host_ports().next().map(|_| 1).or(spec.placement.most_on_node);
-    most_on_node.is_some_and(|most| most < concurrent_tasks(spec))
+    most_on_node.is_some_and(|most| most < spec.mode.concurrent_tasks().unwrap_or(1))
 }
 
 /// Below `SHARES_LEVEL`, any directory may be on a share.

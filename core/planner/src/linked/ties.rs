@@ -1,6 +1,6 @@
 //! Says how firmly the members of a group are tied to their nodes. Whatever is tied less firmly waits for the rest, or follows it.
 
-use super::group::{Group, Member, concurrent_tasks, has_files};
+use super::group::{Group, Member, has_files};
 use crate::obstacle::mismatch;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -8,7 +8,7 @@ use swarm_model::{NodeId, NodeState, Service, Task};
 use swarm_services::LocalFiles;
 use swarm_state::State;
 
-/// What a service has on a node. Later variants are firmer.
+/// The reason why a service stays on a node. Later variants are stronger reasons.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tie {
     /// A task that would do the same on any node.
@@ -53,7 +53,7 @@ impl Member<'_> {
     pub fn ties(&self, state: &State) -> Vec<(NodeId, Tie)> {
         let volumes = self.volumes(state).map(|(volume, _)| (volume.node, Tie::Volume));
         let spec = self.service.spec;
-        if spec.mode.is_job() || concurrent_tasks(spec) == 0 {
+        if spec.mode.is_job() || spec.mode.concurrent_tasks() == Some(0) {
             return volumes.collect();
         }
         let tasks = self.current_tasks(state).into_iter().filter(|task| !is_finished(state, task));

@@ -173,7 +173,7 @@ fn on_full_node(group: &Group<'_>, places: &Places) -> Option<Split> {
     })
 }
 
-/// Whoever asks for replicas expects them to survive a node. A volume is on one node anyway.
+/// Replicas on one node do not survive its loss. A service with a volume gets no warning, because its data has one node anyway.
 fn gathered_replicas(group: &Group<'_>, viewer: Option<&str>) -> Option<Split> {
     let has_volume = |member: &&Member<'_>| !member.service.mounts.volumes.is_empty();
     let mut specs =

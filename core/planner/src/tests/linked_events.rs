@@ -55,7 +55,7 @@ impl Cluster {
 }
 
 #[test]
-fn task_waits_for_a_drained_or_lost_node_if_a_service_that_it_needs_cannot_leave() {
+fn task_waits_for_an_absent_node_if_a_needed_service_cannot_leave() {
     for (tied, other, waits) in [
         (proxy(&[SOCKET, "acme:/acme"]), app(), true),
         (on("h0", proxy(&[SOCKET])), app(), true),

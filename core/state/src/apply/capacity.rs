@@ -63,13 +63,8 @@ pub fn check_replicas(state: &State, spec: &StoredSpec, before: Option<&Service>
     }
 }
 
-/// How many tasks run at a time. `None` if that depends on the nodes.
 fn replicas(spec: &StoredSpec) -> Option<usize> {
-    match spec.mode {
-        ServiceMode::Replicated { replicas } => Some(replicas as usize),
-        ServiceMode::ReplicatedJob { concurrent, completions } => Some(concurrent.min(completions) as usize),
-        ServiceMode::Global | ServiceMode::GlobalJob => None,
-    }
+    spec.mode.concurrent_tasks().map(|tasks| tasks as usize)
 }
 
 /// `before` as in [`check_replicas`].

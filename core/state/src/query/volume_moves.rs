@@ -5,9 +5,7 @@ use crate::{BeginMove, Refusal, State, VolumeConflict};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{
-    DnsName, NodeId, NodeState, OutdatedCopy, RequestId, Service, ServiceId, Task, Volume, VolumeMove,
-};
+use swarm_model::{DnsName, NodeId, OutdatedCopy, RequestId, Service, ServiceId, Task, Volume, VolumeMove};
 
 impl State {
     /// Also returns a move that has ended recently.
@@ -210,10 +208,11 @@ impl State {
 
     /// The node whose records of this volume an import takes over: the only holder that is no longer a member.
     pub fn former_holder(&self, name: &str) -> Option<NodeId> {
-        let is_gone =
-            |id: &NodeId| self.node(id).is_none_or(|node| node.status.state == NodeState::Disconnected);
-        let gone: BTreeSet<NodeId> =
-            self.volumes_named(name).map(|volume| volume.node).filter(is_gone).collect();
+        let gone: BTreeSet<NodeId> = self
+            .volumes_named(name)
+            .map(|volume| volume.node)
+            .filter(|node| !self.has_member(*node))
+            .collect();
         gone.first().copied().filter(|_| gone.len() == 1 && self.has_data_rules())
     }
 
