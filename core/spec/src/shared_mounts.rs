@@ -40,13 +40,18 @@ impl SharedMounts {
         }
         let template = spec.has_host_rights.then(|| TaskTemplate::parse(&spec.template).ok());
         let container = template.flatten().unwrap_or_default().container;
-        let has_socket = container.mounts.iter().any(|mount| ENGINE_SOCKETS.contains(&mount.source.as_str()));
         Some(Self {
             volumes: spec.local_volumes.iter().filter(|name| !name.contains("{{")).cloned().collect(),
             directories: container.mounts.iter().filter_map(HostDirectory::of).collect(),
-            finds_peers: has_socket && !uses_swarm_api(spec, &container),
+            finds_peers: container.has_engine_socket() && !uses_swarm_api(spec, &container),
             container,
         })
+    }
+}
+
+impl ContainerSpec {
+    pub fn has_engine_socket(&self) -> bool {
+        self.mounts.iter().any(|mount| ENGINE_SOCKETS.contains(&mount.source.as_str()))
     }
 }
 

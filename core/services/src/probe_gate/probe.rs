@@ -12,10 +12,12 @@ use swarm_model::{
     REGRESSION_CHECK_LABEL, RELEASE_RUNS_LEVEL, Recheck, RouteAction, Serving, SiteName, routes_of_labels,
     stack_name,
 };
+use swarm_spec::TaskTemplate;
 
 /// The connection preface, and an empty SETTINGS frame (RFC 9113, section 3.4).
 const H2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 const H2_SETTINGS: u8 = 4;
+const PROXY_WARM_UP: Duration = Duration::from_secs(2);
 
 /// The task's address on `ingress`, if its routes have to respond. Jobs and hook steps are never the target of a route.
 fn routed_address(assigned: &NodeAssignment, task: &AssignedTask) -> Option<Ipv4Addr> {
@@ -225,6 +227,15 @@ impl Probe {
     /// The same for a ready container, whose successors will have to serve what it does. `None` once it has had enough time to begin.
     pub fn pause_when_ready(waited: Duration) -> Option<Duration> {
         (waited < super::START_LIMIT).then(|| (waited / 2).max(Duration::from_millis(100)))
+    }
+
+    /// How long a container waits after its probes have passed. A proxy opens its ports before it has asked the Docker socket for its
+    /// sites, and responds with 404 meanwhile.
+    pub fn warm_up(task: &AssignedTask) -> Duration {
+        let has_socket = || {
+            TaskTemplate::parse(&task.template).is_ok_and(|template| template.container.has_engine_socket())
+        };
+        if !task.must_serve.ports.is_empty() && has_socket() { PROXY_WARM_UP } else { Duration::ZERO }
     }
 
     /// Grows with the wait, so that a server that compiles on its first request can finish.

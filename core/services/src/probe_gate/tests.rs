@@ -330,3 +330,17 @@ fn page_with_which_a_task_has_just_become_ready_counts_in_its_recheck() {
         assert_eq!(gate.findings().recheck.unwrap().failures.len(), failures);
     }
 }
+
+#[test]
+fn only_a_proxy_that_takes_over_visitors_warms_up() {
+    let with_socket =
+        r#"{"ContainerSpec": {"Mounts": [{"Type": "bind", "Source": "/run/docker.sock", "Target": "/s"}]}}"#;
+    let port = PublishedPort { protocol: Protocol::Tcp, target: 80, published: 80 };
+    for (template, ports, seconds) in
+        [(with_socket, &[port][..], 2), (with_socket, &[], 0), ("{}", &[port], 0)]
+    {
+        let must_serve = Serving { ports: ports.iter().copied().collect(), ..Serving::default() };
+        let task = AssignedTask { must_serve, ..crate::testing::task(template) };
+        assert_eq!(Probe::warm_up(&task), Duration::from_secs(seconds));
+    }
+}

@@ -39,6 +39,7 @@ struct ProbedContainer {
     netns: PathBuf,
     probes: Vec<Probe>,
     may_guess: bool,
+    warm_up: Duration,
 }
 
 impl Prober {
@@ -102,7 +103,14 @@ fn with_gate<T>(host: &WorkerContext, task: TaskId, act: impl FnOnce(&mut ProbeG
 impl ProbedContainer {
     fn new(task: &AssignedTask, details: &ContainerDetails, probes: Vec<Probe>) -> Self {
         let netns = details.network_settings.sandbox_key.clone();
-        Self { task: task.id, id: details.id.clone(), netns, probes, may_guess: OpenPort::may_guess(task) }
+        Self {
+            task: task.id,
+            id: details.id.clone(),
+            netns,
+            probes,
+            may_guess: OpenPort::may_guess(task),
+            warm_up: Probe::warm_up(task),
+        }
     }
 
     async fn probe(self, host: Arc<WorkerContext>) {
@@ -133,6 +141,7 @@ impl ProbedContainer {
                 sleep(Probe::pause(began.elapsed())).await;
             }
         }
+        sleep(self.warm_up).await;
         with_gate(host, self.task, |gate| gate.note_pass(&self.id));
         board.note_container_event(&self.id);
     }
