@@ -56,6 +56,7 @@ mod jobs;
 mod join;
 mod leftovers;
 mod limits;
+mod linked_services;
 mod local;
 mod locking;
 mod lost_addresses;

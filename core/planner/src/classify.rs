@@ -1,12 +1,13 @@
 //! Sorts the tasks of a slot into named sets. Each task is checked against the spec that it was made from, never against a newer one.
 
+use crate::linked::proxy_nodes;
 use crate::lost::{is_confirmed, is_kept, is_stranded};
 use crate::obstacle::mismatch;
 use crate::slots::{ServiceView, SlotView};
 use crate::volumes;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use swarm_model::{Availability, Revision, Task, TaskId, TaskState};
+use swarm_model::{Availability, NodeId, Revision, Task, TaskId, TaskState};
 use swarm_services::treats_success_differently;
 
 /// After this many failures of a task, another node is tried.
@@ -77,8 +78,10 @@ impl<'a> SlotTasks<'a> {
         }
         sets.set_doubtful_aside(view, &mut current, |task| task);
         sets.set_doubtful_aside(view, &mut old, |(task, _)| task);
-        sets.choose_current(current, &mut old);
-        sets.choose_old(old, slot.record.as_ref().map(|record| record.version));
+        let has_choice = current.len() > 1 || old.len() > 1;
+        let served = if has_choice { proxy_nodes(view.state, view.service) } else { BTreeSet::new() };
+        sets.choose_current(current, &mut old, &served);
+        sets.choose_old(old, slot.record.as_ref().map(|record| record.version), &served);
         sets
     }
 
@@ -101,10 +104,23 @@ impl<'a> SlotTasks<'a> {
     }
 
     /// The task that has come furthest keeps the slot, and the others are superseded. Exception: while that task is held, a task that
-    /// keeps failing goes to `old`, so that it stops only when its successor is ready.
-    fn choose_current(&mut self, mut tasks: Vec<&'a Task>, old: &mut Vec<(&'a Task, Replacement)>) {
+    /// keeps failing goes to `old`, so that it stops only when its successor is ready. `served`: the nodes of the service's proxy.
+    fn choose_current(
+        &mut self,
+        mut tasks: Vec<&'a Task>,
+        old: &mut Vec<(&'a Task, Replacement)>,
+        served: &BTreeSet<NodeId>,
+    ) {
         tasks.sort_by_key(|task| {
-            (!task.is_running(), keeps_failing(task), task.is_held, task.status.since_ms, task.id)
+            let is_unserved = !served.contains(&task.node);
+            (
+                !task.is_running(),
+                keeps_failing(task),
+                task.is_held,
+                is_unserved,
+                task.status.since_ms,
+                task.id,
+            )
         });
         let mut tasks = tasks.into_iter();
         let Some(kept) = tasks.next() else { return };
@@ -119,10 +135,22 @@ impl<'a> SlotTasks<'a> {
     }
 
     /// One task holds the slot, a running one if possible, and the others are superseded.
-    fn choose_old(&mut self, mut tasks: Vec<(&'a Task, Replacement)>, slot_version: Option<Revision>) {
+    fn choose_old(
+        &mut self,
+        mut tasks: Vec<(&'a Task, Replacement)>,
+        slot_version: Option<Revision>,
+        served: &BTreeSet<NodeId>,
+    ) {
         tasks.sort_by_key(|(task, why)| {
             let has_other_version = Some(task.version) != slot_version;
-            (!task.is_running(), *why, has_other_version, task.status.since_ms, task.id)
+            (
+                !task.is_running(),
+                *why,
+                has_other_version,
+                !served.contains(&task.node),
+                task.status.since_ms,
+                task.id,
+            )
         });
         let mut tasks = tasks.into_iter();
         self.old = tasks.next();

@@ -2,8 +2,9 @@
 
 use crate::copies::CopySearch;
 use crate::slots::ServiceView;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use swarm_model::{RolloutCause, SlotId};
+use swarm_model::{RolloutCause, ServiceId, SlotId};
 use swarm_state::{ChangeTasks, Command, JudgeVersion, MAX_TASKS_PER_COMMAND, TaskChange, Verdict};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -14,6 +15,8 @@ pub struct Plan {
     pub due_in_ms: Option<u64>,
     /// True if a task waits for something that another service may free.
     pub is_waiting: bool,
+    /// Plan again when a task of one of these services changes.
+    pub awaited: BTreeSet<ServiceId>,
     /// The responses belong in [`crate::Timers::copies`].
     pub copy_search: CopySearch,
 }

@@ -264,8 +264,9 @@ impl<'a> ServiceDrain<'a> {
 
     fn is_stop_delayed(&self, slot: &SlotView<'a>) -> bool {
         let waiting = self.waiting.get(&slot.id).filter(|_| self.node.is_drained());
+        let is_delay = |waiting: &Waiting| waiting.cause.is_delay() && waiting.prospect == Prospect::Soon;
         self.node.keeps_stuck_tasks
-            || waiting.is_some_and(|waiting| waiting.cause.is_delay() && waiting.prospect == Prospect::Soon)
+            || waiting.is_some_and(|waiting| waiting.task.is_some() || is_delay(waiting))
     }
 
     fn has_given_up(&self, slot: &SlotView<'a>) -> bool {

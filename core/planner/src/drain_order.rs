@@ -89,7 +89,7 @@ impl<'a> DrainOrder<'a> {
             return task.wanted && task.status.has_running_container();
         }
         if !task.wanted {
-            return self.replacements(task).next().is_some();
+            return state.rivals_of(task).next().is_some();
         }
         if service.spec.mode.is_global() {
             return false;
@@ -121,11 +121,6 @@ impl<'a> DrainOrder<'a> {
             let is_stable = new.is_running() && age_ms(new) >= service.spec.update.monitor_ms;
             is_stable || new.was_good || keeps_failing(new)
         };
-        !old.wanted && age_ms(old) < REPLACEMENT_MS && !self.replacements(old).all(is_settled)
-    }
-
-    fn replacements(&self, old: &Task) -> impl Iterator<Item = &'a Task> + use<'a> {
-        let (node, tasks) = (old.node, self.state.tasks_in(&old.service, old.slot_id()));
-        tasks.filter(move |task| task.is_live() && task.node != node)
+        !old.wanted && age_ms(old) < REPLACEMENT_MS && !self.state.rivals_of(old).all(is_settled)
     }
 }

@@ -103,8 +103,8 @@ pub fn have_followed(state: &State, record: &VolumeMove, now_ms: u64) -> Result<
     let is_any_moving = services
         .flat_map(|service| state.tasks_of(&service.id))
         .any(|task| task.is_live() && task.moves_to.is_some());
-    let proxies = groups.iter().flat_map(|group| &group.members).filter(|member| member.service.is_proxy());
-    let of_proxies = proxies.filter_map(|proxy| Group::of_finder(state, proxy.replicated(state)?));
+    let of_proxies =
+        groups.iter().flat_map(Group::proxies).filter_map(|proxy| Group::of_finder(state, proxy));
     let mut is_done = !is_any_moving;
     for stray in
         of_proxies.flat_map(|group| strays(&group, now_ms)).filter(|stray| stray.home.id == record.to)

@@ -21,6 +21,7 @@
 //! is away, with the help of `callers` and `admission`. `patience` decides when the tasks of a lost node are replaced, `lost` when they
 //! stop, and `outage` whether the leader may be the one that was cut off. `copies` finds other nodes with their files.
 //! `linked` keeps services that share files on one node, `reunion` brings them back there, and `followers` takes them along with a volume.
+//! `departure` orders their starts and stops when they leave it.
 //! `writers` finds the stacks that must not share any.
 //! `open_requests` decides when a stopping task has finished its requests. `backups` schedules backups, and plans restores.
 //!
@@ -42,6 +43,7 @@ mod classify;
 mod commands;
 mod copies;
 mod counts;
+mod departure;
 mod drain;
 mod drain_order;
 mod followers;
@@ -190,6 +192,7 @@ pub fn plan(
         .flatten()
         .min(),
         is_waiting: !steps.waiting.is_empty() || last_stops.is_waiting,
+        awaited: steps.awaited,
         copy_search: timers.copies.search_for(&view, steps.wanted_paths),
         commands,
     }

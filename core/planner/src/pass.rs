@@ -57,9 +57,14 @@ impl<'v, 'a> Pass<'v, 'a> {
         pass.note_missing_nodes();
         // A failure still counts when the node of a global slot is lost or drained afterward.
         let failed = view.surplus.iter().filter(|slot| slot.id.node().is_some() && has_failed(view, slot));
-        let Replacer { mut steps, pace, patience, .. } = pass.replacer;
+        let Replacer { mut steps, pace, patience, departures, .. } = pass.replacer;
         steps.statuses.extend(failed.map(|_| SlotStatus::Failed));
-        Steps { due_in_ms: pace.due_in_ms, wanted_paths: patience.wanted_paths, ..steps }
+        Steps {
+            due_in_ms: pace.due_in_ms,
+            wanted_paths: patience.wanted_paths,
+            awaited: departures.awaited(),
+            ..steps
+        }
     }
 
     fn first_target(&mut self, slot: &'v SlotView<'a>) -> Option<Target<'v, 'a>> {

@@ -17,10 +17,14 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::cell::OnceCell;
 use swarm_model::{EndpointId, Id, Node, NodeId, SLOTS_LEVEL, StoredSpec, Task};
-use swarm_state::{NewTask, TaskChange, endpoints_of_task};
+use swarm_state::{NewTask, State, TaskChange, endpoints_of_task};
 
 /// A plan places at most this many tasks, so that other services get their turn.
 const MAX_PLACED: usize = 1024;
+
+pub fn can_hold(state: &State, node: &Node) -> bool {
+    state.has_slots() && node.features >= SLOTS_LEVEL
+}
 
 /// A node for a new task, and what the task has to wait for there.
 pub struct Spot<'a> {
@@ -100,7 +104,7 @@ impl<'v, 'a> Placer<'v, 'a> {
     }
 
     pub fn can_hold(&self, node: &Node) -> bool {
-        self.view.state.has_slots() && node.features >= SLOTS_LEVEL
+        can_hold(self.view.state, node)
     }
 
     pub fn place(

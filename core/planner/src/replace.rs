@@ -13,7 +13,7 @@ use crate::backend_wait::check_backends;
 use crate::budget::{Budget, Stage};
 use crate::callers::{paused_hand_overs, wait_for_caller};
 use crate::classify::{Replacement, SlotTasks, keeps_failing};
-use crate::linked::check_departure;
+use crate::departure::Departures;
 use crate::lost::{is_confirmed, is_kept, returning_for_ms};
 use crate::memory::MemoryReports;
 use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting, unavailability};
@@ -43,6 +43,7 @@ pub struct Replacer<'v, 'a> {
     pub placer: Placer<'v, 'a>,
     pub steps: Steps<'a>,
     pub patience: Patience<'v>,
+    pub departures: Departures<'v, 'a>,
     failing_nodes: OnceCell<FailingNodes>,
     /// The result is the same for all slots.
     backends: OnceCell<Result<(), Blocked>>,
@@ -68,6 +69,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
             placer,
             steps: Steps::default(),
             patience: Patience::new(&timers.copies),
+            departures: Departures::new(view),
             failing_nodes: OnceCell::new(),
             backends: OnceCell::new(),
             absent_nodes: AbsentNodes::of(view),
@@ -82,7 +84,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
             return self.finish(target, result);
         }
         let Some(new) = target.tasks.current else { return self.begin(target) };
-        self.stop(target.tasks.superseded.iter().copied());
+        self.stop_superseded(&target.tasks);
         self.stop_lost(target, new);
         if self.is_on_trial(target) && !new.is_held {
             self.watch_beside(target, new);
@@ -100,7 +102,8 @@ impl<'v, 'a> Replacer<'v, 'a> {
             Some((old, _)) if new.is_held && self.goes_beside(target) => {
                 self.start_beside(target, new, old)?
             }
-            Some(_) if new.is_held && self.was_held_only_for_hook(target, new) => {
+            Some((old, _)) if new.is_held && self.was_held_only_for_others(target, new, old) => {
+                self.departures.check_start(old, new)?;
                 self.release(target, new)?
             }
             Some((old, _)) if new.is_held => self.make_way(target, new, old)?,
@@ -109,9 +112,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
             }
             Some((old, why)) if self.pace.has_run_for_monitor(new) => {
                 self.absent_nodes.check_stop(old, Successor::Running)?;
-                if why == Replacement::Evicted {
-                    check_departure(self.view.state, self.view.service, old)?;
-                }
+                self.departures.check_stop((old, why), new)?;
                 if self.goes_beside(target) && self.is_on_trial(target) {
                     self.side_by_side.stop_with_the_others(old);
                 } else {
@@ -196,6 +197,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
         match if has_room { self.side_by_side.claim_memory(self.view.state, held) } else { Fit::Never } {
             Fit::Now => {
                 self.check_prerequisites(target)?;
+                self.departures.check_start(old, held).inspect_err(|_| self.side_by_side.note_starting())?;
                 self.steps.changes.push(self.placer.release_beside(target, held)?);
                 self.side_by_side.note_starting();
                 Ok(())
@@ -286,7 +288,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
 
     /// Stops the superseded tasks, and an evicted one unless a node for its replacement is expected soon.
     pub fn stop_without_replacement(&mut self, tasks: &SlotTasks<'a>, prospect: Prospect) {
-        self.stop(tasks.superseded.iter().copied());
+        self.stop_superseded(tasks);
         if let Some((old, Replacement::Evicted)) = tasks.old
             && prospect != Prospect::Soon
         {
@@ -396,10 +398,13 @@ impl<'v, 'a> Replacer<'v, 'a> {
             // The node is chosen later, so that the slot can stay with its anonymous volumes.
             self.absent_nodes.check_stop(old, Successor::Waiting)?;
         }
-        // A held task's node says whether it has the memory for both.
-        let is_measured = goes_beside && self.placer.can_hold(spot.node);
-        let is_held = waits_for_exit || spot.awaits_volume || target.awaits_hook || is_measured;
-        self.stop(target.tasks.superseded.iter().copied().chain(idle_evicted));
+        let awaits_peers =
+            target.tasks.old.is_some_and(|(old, _)| self.departures.leaves_peers(old, spot.node.id));
+        // If it goes beside the old task, the held task's node says whether it has the memory for both.
+        let prefers_to_wait = (goes_beside || awaits_peers) && self.placer.can_hold(spot.node);
+        let is_held = waits_for_exit || spot.awaits_volume || target.awaits_hook || prefers_to_wait;
+        self.stop_superseded(&target.tasks);
+        self.stop(idle_evicted);
         if is_held && !self.placer.can_hold(spot.node) {
             // A later plan places the new task, after the old one has exited.
             return target.tasks.old.map_or(Ok(()), |(old, _)| self.take_down(target, old));
@@ -454,9 +459,9 @@ impl<'v, 'a> Replacer<'v, 'a> {
         if target.tasks.is_old_serving() { Ok(()) } else { Err(Blocked::by_gate(self.view.service)) }
     }
 
-    /// True if the task would have started beside the old one, had its version had no hook.
-    fn was_held_only_for_hook(&mut self, target: &Target<'v, 'a>, held: &Task) -> bool {
-        target.spec.hook_steps > 0
+    /// True if the task would have started beside the old one, but for a hook or a proxy's peers. Those may have left by now.
+    fn was_held_only_for_others(&mut self, target: &Target<'v, 'a>, held: &Task, old: &Task) -> bool {
+        (target.spec.hook_steps > 0 || (held.node != old.node && self.departures.is_proxy()))
             && !self.stops_first(target)
             && self.placer.fits_beside_others(target, held)
     }
@@ -473,6 +478,7 @@ impl<'v, 'a> Replacer<'v, 'a> {
         self.absent_nodes.check_stop(old, Successor::Waiting)?;
         if self.is_prepared(new) {
             self.placer.check_endpoints(target, &[old])?;
+            target.tasks.old.map_or(Ok(()), |old| self.departures.check_stop(old, new))?;
             self.take_down(target, old)?;
         }
         Ok(())
@@ -480,13 +486,12 @@ impl<'v, 'a> Replacer<'v, 'a> {
 
     fn take_down(&mut self, target: &mut Target<'v, 'a>, old: &'a Task) -> Result<(), Blocked> {
         self.absent_nodes.check_stop(old, Successor::Waiting)?;
-        if old.is_running() && target.old_if(Replacement::Outdated).is_some() {
+        // The peers of a proxy that leaves their node finish their updates only after its exit.
+        let is_awaited = target.tasks.current.is_some_and(|new| self.departures.leaves_peers(old, new.node));
+        if old.is_running() && target.old_if(Replacement::Outdated).is_some() && !is_awaited {
             self.backends.get_or_init(|| check_backends(self.view, self.sites)).clone()?;
         }
         let is_moved = matches!(target.tasks.old, Some((_, Replacement::Evicted | Replacement::Rebalanced)));
-        if old.is_running() && is_moved {
-            check_departure(self.view.state, self.view.service, old)?;
-        }
         if old.is_running() && is_moved && self.budget.may_take_down() {
             let unstable = self.unstable.get_or_insert_with(|| UnstableSlots::of(self.view, &mut self.pace));
             unstable.check(&self.budget, target.slot.id)?;
@@ -515,6 +520,12 @@ impl<'v, 'a> Replacer<'v, 'a> {
             self.side_by_side.note_starting();
         }
         Ok(())
+    }
+
+    fn stop_superseded(&mut self, tasks: &SlotTasks<'a>) {
+        let mut unused = tasks.superseded.clone();
+        unused.retain(|task| !self.departures.is_behind_redundant_proxy(task));
+        self.stop(unused);
     }
 
     fn stop(&mut self, tasks: impl IntoIterator<Item = &'a Task>) {

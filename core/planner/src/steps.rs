@@ -5,7 +5,7 @@ use crate::status::SlotStatus;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::Task;
+use swarm_model::{ServiceId, Task};
 use swarm_state::TaskChange;
 
 #[derive(Default)]
@@ -20,5 +20,7 @@ pub struct Steps<'a> {
     pub prepared_for_hook: Option<&'a Task>,
     /// The directories whose copies could end a wait for a lost node.
     pub wanted_paths: BTreeSet<String>,
+    /// The linked services whose progress has decided about a step.
+    pub awaited: BTreeSet<ServiceId>,
     pub due_in_ms: Option<u64>,
 }

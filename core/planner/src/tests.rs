@@ -7,6 +7,7 @@ mod backend_waits;
 mod backups;
 mod canaries;
 mod cut_off;
+mod departures;
 mod drain_safety;
 mod drains;
 mod duties;
@@ -243,19 +244,24 @@ impl Cluster {
         for service in services {
             // A new hook removes the jobs of the last one.
             let Some(service) = self.state.service(&service).cloned() else { continue };
-            let plan = self.plan(&service);
-            acted |= !plan.commands.is_empty();
-            assert_ne!(plan.due_in_ms, Some(0));
-            self.due_ms = self.due_ms.into_iter().chain(plan.due_in_ms.map(|due| self.now_ms + due)).min();
-            for command in plan.commands {
-                match self.ask(command) {
-                    Reply::Done => {}
-                    Reply::Placed { refused } => assert!(
-                        refused.iter().all(|(_, refusal)| refusal.kind() == RefusalKind::Exhausted),
-                        "{refused:?}"
-                    ),
-                    other => panic!("{other:?}"),
-                }
+            acted |= self.lead_service(&service);
+        }
+        acted
+    }
+
+    fn lead_service(&mut self, service: &Service) -> bool {
+        let plan = self.plan(service);
+        let acted = !plan.commands.is_empty();
+        assert_ne!(plan.due_in_ms, Some(0));
+        self.due_ms = self.due_ms.into_iter().chain(plan.due_in_ms.map(|due| self.now_ms + due)).min();
+        for command in plan.commands {
+            match self.ask(command) {
+                Reply::Done => {}
+                Reply::Placed { refused } => assert!(
+                    refused.iter().all(|(_, refusal)| refusal.kind() == RefusalKind::Exhausted),
+                    "{refused:?}"
+                ),
+                other => panic!("{other:?}"),
             }
         }
         acted
@@ -267,49 +273,40 @@ impl Cluster {
         let nodes: Vec<NodeId> = self.state.nodes().filter(connected).map(|node| node.id).collect();
         let mut acted = false;
         for node in nodes {
-            for task in self
-                .state
-                .tasks_on(&node)
-                .filter(|task| !task.status.state.is_final())
-                .cloned()
-                .collect::<Vec<_>>()
-            {
-                let (is_broken, is_missing) = (
-                    self.has_template(&task, self.broken) || self.broken_nodes.contains(&node),
-                    self.has_template(&task, self.missing),
-                );
-                match task.status.state {
-                    _ if !task.wanted && task.status.container.is_empty() => {
-                        self.report_status(task.id, |status| TaskStatus {
-                            state: TaskState::Shutdown,
-                            ..status
-                        });
-                    }
-                    _ if !task.wanted => self.report(task.id, TaskState::Shutdown),
-                    TaskState::Starting
-                        if task.status.failures >= 6
-                            || task.status.data.missing.is_some()
-                            || (task.is_held && task.status.is_prepared) =>
-                    {
-                        continue;
-                    }
-                    TaskState::Starting if is_missing => self.report_status(task.id, |status| TaskStatus {
-                        failures: status.failures + 1,
-                        ..status
-                    }),
-                    TaskState::Starting if is_broken && !task.is_held => self.fail(task.id),
-                    TaskState::Starting if task.is_held => {
-                        self.report_status(task.id, |status| TaskStatus { is_prepared: true, ..status })
-                    }
-                    TaskState::Starting if !self.leaves_starts_to_test => {
-                        self.report(task.id, TaskState::Running)
-                    }
-                    _ => continue,
-                }
-                acted = true;
+            let tasks = self.state.tasks_on(&node).filter(|task| !task.status.state.is_final());
+            for task in Vec::from_iter(tasks.cloned()) {
+                acted |= self.work_on(&task);
             }
         }
         acted
+    }
+
+    fn work_on(&mut self, task: &Task) -> bool {
+        let is_broken = self.has_template(task, self.broken) || self.broken_nodes.contains(&task.node);
+        let is_missing = self.has_template(task, self.missing);
+        match task.status.state {
+            _ if !task.wanted && task.status.container.is_empty() => {
+                self.report_status(task.id, |status| TaskStatus { state: TaskState::Shutdown, ..status });
+            }
+            _ if !task.wanted => self.report(task.id, TaskState::Shutdown),
+            TaskState::Starting
+                if task.status.failures >= 6
+                    || task.status.data.missing.is_some()
+                    || (task.is_held && task.status.is_prepared) =>
+            {
+                return false;
+            }
+            TaskState::Starting if is_missing => {
+                self.report_status(task.id, |status| TaskStatus { failures: status.failures + 1, ..status })
+            }
+            TaskState::Starting if is_broken && !task.is_held => self.fail(task.id),
+            TaskState::Starting if task.is_held => {
+                self.report_status(task.id, |status| TaskStatus { is_prepared: true, ..status })
+            }
+            TaskState::Starting if !self.leaves_starts_to_test => self.report(task.id, TaskState::Running),
+            _ => return false,
+        }
+        true
     }
 
     fn has_template(&self, task: &Task, template: &str) -> bool {

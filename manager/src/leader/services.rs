@@ -4,7 +4,7 @@
 use super::copy_search::{FoundCopies, RunningSearch};
 use crate::peers::{Leader, leader_now};
 use crate::rpc::ManagerContext;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::random;
@@ -38,6 +38,8 @@ struct Schedule {
     not_before: Option<Instant>,
     /// The service is planned again when a resource becomes free.
     is_waiting: bool,
+    /// It is also planned again when one of these services changes.
+    awaited: BTreeSet<ServiceId>,
     /// Rejections in a row.
     rejections: u32,
     copy_search: RunningSearch,
@@ -87,7 +89,10 @@ pub async fn plan_services(ctx: Arc<ManagerContext>, stop: CancellationToken) {
                 next_recheck = now + RECHECK;
                 continue;
             }
-            let mut services = changed.services;
+            let awaiting =
+                schedules.iter().filter(|(_, schedule)| !schedule.awaited.is_disjoint(&changed.services));
+            let mut services = BTreeSet::from_iter(awaiting.map(|(id, _)| *id));
+            services.extend(changed.services);
             // A new leader plans all services, because it does not know how far the last one got.
             if changed.all || !was_leader || next_recheck <= now {
                 next_recheck = now + RECHECK;
@@ -160,6 +165,7 @@ async fn plan_service(
         Some(Instant::now() + (started.elapsed() * PAUSE_PER_PLANNING_TIME).min(MAX_PLANNING_PAUSE));
     schedule.due = None;
     schedule.is_waiting = plan.is_waiting;
+    schedule.awaited = plan.awaited;
     schedule.copy_search.follow(ctx, id, plan.copy_search, copies);
     if let Some(due) =
         plan.due_in_ms.and_then(|due_in_ms| started.checked_add(Duration::from_millis(due_in_ms)))

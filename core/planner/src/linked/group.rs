@@ -40,10 +40,15 @@ impl<'a> Group<'a> {
         Self::search(state, spec, Linkable::essential_link_to)
     }
 
-    /// A service that uses the Docker socket, and those that it looks for.
+    /// A service that uses the Docker socket, and those that it looks for. `None` if it belongs to the group of another proxy, which
+    /// decides where it runs.
     pub fn of_finder(state: &'a State, finder: &'a Service) -> Option<Self> {
-        let is_proxy = linkable(state, &finder.spec)?.is_proxy();
-        if is_proxy { Self::inseparable(state, &finder.spec) } else { Self::of(state, &finder.spec) }
+        match Self::inseparable(state, &finder.spec) {
+            Some(group) if group.is_of_proxy() => Some(group),
+            Some(group) if group.proxies().next().is_some() => None,
+            _ if linkable(state, &finder.spec)?.is_proxy() => None,
+            _ => Self::of(state, &finder.spec),
+        }
     }
 
     /// The groups that `find` returns for these services, each once.
@@ -100,6 +105,11 @@ impl<'a> Group<'a> {
 
     pub fn is_of_proxy(&self) -> bool {
         self.members.first().is_some_and(|member| member.service.is_proxy())
+    }
+
+    pub fn proxies(&self) -> impl Iterator<Item = &'a Service> + use<'a, '_> {
+        let proxies = self.members.iter().filter(|member| member.service.is_proxy());
+        proxies.filter_map(|proxy| proxy.replicated(self.state))
     }
 
     /// True if the node could run the whole group, if it ran nothing else.
@@ -179,6 +189,17 @@ impl<'a> Member<'a> {
         let versions: BTreeSet<_> = versions.map(|(version, _)| version).collect();
         state.tasks_of(&service.id).filter(|task| versions.contains(&task.version)).collect()
     }
+}
+
+/// The nodes on which the service's proxies run. Of two tasks in one slot, the one that has run longer keeps it.
+pub fn proxy_nodes(state: &State, service: &Service) -> BTreeSet<NodeId> {
+    let group = Group::inseparable(state, &service.spec).filter(|group| !group.is_of_proxy());
+    let tasks = group.iter().flat_map(Group::proxies).flat_map(|proxy| state.tasks_of(&proxy.id));
+    let has_older_rival = |task: &Task| {
+        state.rivals_of(task).any(|rival| rival.is_running() && rival.status.since_ms < task.status.since_ms)
+    };
+    let serving = tasks.filter(|task| task.is_live() && task.is_running() && !has_older_rival(task));
+    serving.map(|task| task.node).collect()
 }
 
 pub fn has_files(task: &Task) -> bool {

@@ -4,8 +4,8 @@ use super::group::{Group, Member, has_files};
 use crate::obstacle::mismatch;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use swarm_model::{NodeId, NodeState, Service, Task};
-use swarm_services::LocalFiles;
+use swarm_model::{Node, NodeId, NodeState, Service, Task};
+use swarm_services::{Link, LocalFiles};
 use swarm_state::State;
 
 /// The reason why a service stays on a node. Later variants are stronger reasons.
@@ -51,12 +51,34 @@ impl Tie {
 
 impl Member<'_> {
     pub fn ties(&self, state: &State) -> Vec<(NodeId, Tie)> {
+        self.ties_without(state, |task| is_finished(state, task))
+    }
+
+    /// Leaves out the displaced tasks.
+    pub fn settled_ties(&self, state: &State) -> Vec<(NodeId, Tie)> {
+        let is_leaving = |task: &Task| {
+            state.service(&task.service).is_some_and(|service| is_displaced(state, service, task))
+        };
+        self.ties_without(state, |task| is_finished(state, task) || is_leaving(task))
+    }
+
+    /// A task holds nobody once its successor is ready. A service that shares its files waits until that successor runs.
+    fn lasting_ties(&self, state: &State) -> Vec<(NodeId, Tie)> {
+        let shares_files = self.is_neighbor && self.link != Some(Link::Socket);
+        let is_ready =
+            |new: &Task| new.is_running() || (!shares_files && new.is_held && new.status.is_prepared);
+        let is_relieved =
+            |task: &Task| state.rivals_of(task).any(|new| new.created_ms > task.created_ms && is_ready(new));
+        self.ties_without(state, |task| is_finished(state, task) || is_relieved(task))
+    }
+
+    fn ties_without(&self, state: &State, is_left_out: impl Fn(&Task) -> bool) -> Vec<(NodeId, Tie)> {
         let volumes = self.volumes(state).map(|(volume, _)| (volume.node, Tie::Volume));
         let spec = self.service.spec;
         if spec.mode.is_job() || spec.mode.concurrent_tasks() == Some(0) {
             return volumes.collect();
         }
-        let tasks = self.current_tasks(state).into_iter().filter(|task| !is_finished(state, task));
+        let tasks = self.current_tasks(state).into_iter().filter(|task| !is_left_out(task));
         let tasks = tasks.map(|task| (task.node, Tie::of_task(state, self, task)));
         volumes.chain(tasks).chain(self.only_node(state).map(|node| (node, Tie::Constraints))).collect()
     }
@@ -71,7 +93,7 @@ impl Member<'_> {
 impl Group<'_> {
     /// Leaves out the service at which the search began.
     pub fn ties_of_others(&self) -> Ties {
-        firmest(self.members.iter().skip(1).flat_map(|member| member.ties(self.state)))
+        firmest(self.members.iter().skip(1).flat_map(|member| member.lasting_ties(self.state)))
     }
 }
 
@@ -79,6 +101,12 @@ impl Group<'_> {
 fn is_finished(state: &State, task: &Task) -> bool {
     let slot = state.slot(task.service, task.slot_id()).zip(state.service(&task.service));
     !task.is_live() && slot.is_none_or(|(slot, service)| slot.runs_of(service.container()).result.is_some())
+}
+
+/// True if the service's placement rules exclude the node on which the task still runs.
+pub fn is_displaced(state: &State, service: &Service, task: &Task) -> bool {
+    let is_excluded = |node: &Node| !node.is_drained() && mismatch(state, &service.spec, node).is_some();
+    task.is_live() && task.is_running() && state.node(&task.node).is_some_and(is_excluded)
 }
 
 pub fn firmest<T: Copy + Ord>(found: impl Iterator<Item = (NodeId, T)>) -> BTreeMap<NodeId, T> {

@@ -1,10 +1,9 @@
 //! Tests that drains, lost or full nodes, volume moves and scaling leave no service apart from those that it needs.
 
-use super::linked::{SOCKET, on, proxy, reserving, service, service_with, uploads};
+use super::linked::{SOCKET, on, proxy, reserving, service, uploads};
 use super::volume_moves::MOVE;
 use super::*;
 use alloc::collections::BTreeSet;
-use serde_json::json;
 
 fn app() -> StoredSpec {
     service("shop_app", &[])
@@ -20,7 +19,7 @@ fn reader() -> StoredSpec {
 
 impl Cluster {
     /// The hosts of the first services.
-    fn places<const N: usize>(&self) -> [String; N] {
+    pub(super) fn places<const N: usize>(&self) -> [String; N] {
         core::array::from_fn(|index| self.hosts(index as u64 + 1))
     }
 
@@ -33,7 +32,7 @@ impl Cluster {
     fn with_stray(level: u32) -> Self {
         let mut cluster = Self::at_level(level);
         cluster.create(1, on("h0", proxy(&[SOCKET])));
-        cluster.set_zone_of_h0("c");
+        cluster.set_zone(0, "c");
         cluster.create(2, constrained(app(), "node.labels.zone==a"));
         cluster.settle();
         assert_eq!(cluster.places(), ["h0", "h1"]);
@@ -47,10 +46,10 @@ impl Cluster {
         }
     }
 
-    fn set_zone_of_h0(&mut self, zone: &str) {
+    pub(super) fn set_zone(&mut self, node: u64, zone: &str) {
         let update =
             NodeUpdate { labels_add: Labels::from([("zone".into(), zone.into())]), ..NodeUpdate::default() };
-        self.ask(Command::UpdateNode(UpdateNode { node: id(0), update, if_revision: None }));
+        self.ask(Command::UpdateNode(UpdateNode { node: id(node), update, if_revision: None }));
     }
 }
 
@@ -125,23 +124,6 @@ fn drain_stops_no_task_of_a_group_until_all_replacements_run() {
 }
 
 #[test]
-fn drain_that_is_undone_at_any_point_leaves_the_group_together() {
-    for steps in 0..12 {
-        let mut cluster = Cluster::with_services([proxy(&[SOCKET]), app(), service("shop_api", &[])]);
-        cluster.update(1, |spec| spec.update.monitor_ms = 60_000);
-        cluster.settle();
-        cluster.set_availability(0, Availability::Drain);
-        for _ in 0..steps {
-            cluster.advance();
-        }
-        cluster.set_availability(0, Availability::Active);
-        cluster.settle();
-        let [proxy, app, api] = cluster.places();
-        assert!(proxy == app && app == api && proxy.len() == 2, "{steps} steps: {proxy}, {app}, {api}");
-    }
-}
-
-#[test]
 fn task_waits_for_the_restore_of_a_volume_whose_node_was_removed() {
     let mut cluster = Cluster::with_services([on("h1", app_with_data())]);
     cluster.update(1, |spec| spec.placement.constraints.clear());
@@ -184,7 +166,7 @@ fn watcher_that_had_no_room_returns_to_the_data() {
 #[test]
 fn stray_returns_to_its_proxy_without_a_gap() {
     let mut cluster = Cluster::with_stray(FEATURE_LEVEL);
-    cluster.set_zone_of_h0("a");
+    cluster.set_zone(0, "a");
     while cluster.advance() {
         assert!(cluster.live(2).iter().any(Task::is_running));
     }
@@ -196,7 +178,7 @@ fn stray_that_fails_at_home_keeps_running_and_is_tried_again_later() {
     let mut cluster = Cluster::with_stray(FEATURE_LEVEL);
     let stray = cluster.live(2)[0].id;
     cluster.broken_nodes.push(id(0));
-    cluster.set_zone_of_h0("a");
+    cluster.set_zone(0, "a");
     cluster.settle();
     cluster.broken_nodes.clear();
     cluster.settle();
@@ -211,7 +193,7 @@ fn stray_with_files_stays() {
     let mut cluster = Cluster::with_stray(FEATURE_LEVEL);
     cluster.update(2, |spec| *spec = constrained(uploads("shop_app"), "node.labels.zone==a"));
     cluster.settle();
-    cluster.set_zone_of_h0("a");
+    cluster.set_zone(0, "a");
     cluster.settle();
     assert_eq!(cluster.hosts(2), "h1");
     assert!(split_groups(&cluster.state).concat().contains(r#"(h0 has "shop_web", h1 has "shop_app")"#));
@@ -220,7 +202,7 @@ fn stray_with_files_stays() {
 #[test]
 fn upgrade_moves_no_task_until_one_of_the_group_is_replaced() {
     let mut cluster = Cluster::with_stray(REUNION_LEVEL - 1);
-    cluster.set_zone_of_h0("a");
+    cluster.set_zone(0, "a");
     cluster.settle();
     cluster.ask(Command::SetFeatureLevel { level: REUNION_LEVEL, leader_records: None });
     cluster.settle();
@@ -231,12 +213,19 @@ fn upgrade_moves_no_task_until_one_of_the_group_is_replaced() {
 }
 
 #[test]
-fn proxy_keeps_what_it_serves_when_another_peer_is_elsewhere() {
-    let mut cluster =
-        Cluster::with_services([proxy(&[SOCKET]), service("shop_api", &[]), on("h1", app_with_data())]);
-    let forced = [("/TaskTemplate/ForceUpdate", json!(1))];
-    cluster.update(1, |spec| spec.template = service_with("shop_web", &[SOCKET], &forced).template);
-    cluster.settle();
+fn proxy_joins_a_peer_that_cannot_come_only_if_all_others_can_follow() {
+    let api = service("shop_api", &[]);
+    let bound = constrained(api.clone(), "node.hostname!=h1");
+    for (api, expected) in [(api, ["h1"; 3]), (bound, ["h0", "h0", "h1"])] {
+        let cluster = Cluster::with_services([proxy(&[SOCKET]), api, on("h1", app_with_data())]);
+        assert_eq!(cluster.places(), expected);
+    }
+}
+
+#[test]
+fn watcher_stays_with_the_proxy_although_the_data_is_elsewhere() {
+    let database = on("h1", service("shop_db", &["data:/var/lib/mysql"]));
+    let cluster = Cluster::with_services([proxy(&[SOCKET]), service("shop_cron", &[SOCKET]), database]);
     assert_eq!(cluster.places(), ["h0", "h0", "h1"]);
 }
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 type Changes<'a> = &'a [(&'a str, Value)];
 
-fn on_network(spec: StoredSpec) -> StoredSpec {
+pub(super) fn on_network(spec: StoredSpec) -> StoredSpec {
     StoredSpec {
         networks: vec![ServiceNetwork { network: id(7), aliases: Vec::new(), macvlan: None }],
         ..spec

@@ -39,6 +39,13 @@ impl State {
         ids.filter_map(|id| self.task(id))
     }
 
+    /// The live tasks that the task's slot has on other nodes.
+    pub fn rivals_of<'s>(&'s self, task: &Task) -> impl Iterator<Item = &'s Task> + use<'s> {
+        let node = task.node;
+        self.tasks_in(&task.service, task.slot_id())
+            .filter(move |other| other.is_live() && other.node != node)
+    }
+
     pub fn slot(&self, service: ServiceId, id: SlotId) -> Option<&Slot> {
         self.tables.slots.get(&(service, id)).map(|slot| &**slot)
     }

@@ -1,0 +1,251 @@
+//! Orders the replacements of a linked group that leaves its node, so that it keeps working meanwhile:
+//!
+//! the services start on the new node → their proxy starts there → the old proxy exits → the other old tasks stop.
+//!
+//! A proxy gets visitors for as long as it runs, and sees only the containers of its own node. A service that has to stop first does so
+//! once the others have started or have their images.
+
+use crate::classify::{MANY_FAILURES, Replacement, is_evicted};
+use crate::linked::{Group, Tie, holding_tie, is_displaced};
+use crate::obstacle::{Blocked, Prospect, WaitCause};
+use crate::place::can_hold;
+use crate::reunion::{node_for_successor, tasks_that_follow};
+use crate::slots::{ServiceView, running};
+use crate::task_result::{TaskResult, task_result};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::vec::Vec;
+use core::cell::LazyCell;
+use swarm_model::{NodeId, Service, ServiceId, Task, TaskId};
+
+/// How far a service has come in leaving a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Progress {
+    Failed,
+    /// A replacement is about to be placed, gets its image, or is not ready yet.
+    Starting,
+    /// A replacement has its image, and is held.
+    Prepared,
+    /// It runs on the new node.
+    Arrived,
+    /// It need not leave, or no other node can take it.
+    Stays,
+}
+
+#[derive(Clone, Copy)]
+struct Member<'a> {
+    service: &'a Service,
+    is_proxy: bool,
+}
+
+/// The other members that run on one node.
+type Neighbors<'a> = Vec<(Member<'a>, Progress)>;
+
+pub struct Departures<'v, 'a> {
+    view: &'v ServiceView<'a>,
+    /// Found when a task first leaves its node. The planned service comes first.
+    members: Option<Vec<Member<'a>>>,
+    neighbors: BTreeMap<NodeId, Neighbors<'a>>,
+}
+
+impl<'v, 'a> Departures<'v, 'a> {
+    pub fn new(view: &'v ServiceView<'a>) -> Self {
+        Self { view, members: None, neighbors: BTreeMap::new() }
+    }
+
+    /// The services whose tasks this plan has depended on.
+    pub fn awaited(&self) -> BTreeSet<ServiceId> {
+        self.members.iter().flatten().skip(1).map(|member| member.service.id).collect()
+    }
+
+    /// True if a proxy's task leaves its peers for this node, so that its successor has to wait for them.
+    pub fn leaves_peers(&mut self, old: &Task, node: NodeId) -> bool {
+        old.is_running()
+            && node != old.node
+            && self.is_proxy()
+            && self.neighbors(old).iter().any(|(member, _)| !member.is_proxy)
+    }
+
+    /// Fails while the successor of a proxy would miss a peer that `old` serves.
+    pub fn check_start(&mut self, old: &Task, new: &Task) -> Result<(), Blocked> {
+        if !self.leaves_peers(old, new.node) {
+            return Ok(());
+        }
+        self.check_neighbors(old)?;
+        let is_awaited = |(peer, progress): &(Member<'_>, _)| !peer.is_proxy && *progress < Progress::Arrived;
+        if self.neighbors(old).iter().any(is_awaited) { Err(wait_for_starts()) } else { Ok(()) }
+    }
+
+    /// Fails while a linked service on the node of `old` still needs it.
+    pub fn check_stop(&mut self, (old, why): (&Task, Replacement), new: &Task) -> Result<(), Blocked> {
+        if !old.is_running() || new.node == old.node {
+            return Ok(());
+        }
+        self.check_neighbors(old)?;
+        let ServiceView { state, service, .. } = *self.view;
+        // Otherwise the next proxy is waiting for this very stop.
+        let has_arrived = running(state, service).any(|task| task.node == new.node);
+        // A proxy's new version is on trial until the old versions behind it have stopped.
+        let has_visitors =
+            |proxy: &&Task| proxy.is_running() && !(proxy.is_fallback && why == Replacement::Outdated);
+        let mut proxies = self.proxies_beside(old).into_iter().filter(has_visitors);
+        match proxies.find(|proxy| has_arrived && self.is_leaving(proxy)) {
+            Some(proxy) => Err(wait_for_exit(proxy)),
+            None => Ok(()),
+        }
+    }
+
+    fn is_leaving(&mut self, other: &Task) -> bool {
+        let own = self.neighbors(other).iter().find(|(member, _)| member.service.id == other.service);
+        !other.wanted || matches!(own, Some((_, Progress::Prepared | Progress::Arrived)))
+    }
+
+    /// True for a task that an undone move has made redundant, while the proxy beside it has yet to exit for the same reason.
+    pub fn is_behind_redundant_proxy(&mut self, task: &Task) -> bool {
+        let state = self.view.state;
+        let is_redundant = |task: &Task| !task.wanted || state.rivals_of(task).next().is_some();
+        task.is_running() && is_redundant(task) && self.proxies_beside(task).into_iter().any(is_redundant)
+    }
+
+    /// Fails while a replacement of a linked service is starting, or if a move that can be given up would take a site down.
+    fn check_neighbors(&mut self, old: &Task) -> Result<(), Blocked> {
+        let is_proxy = self.is_proxy();
+        let node = self.view.state.node(&old.node);
+        let keeps_stuck_tasks = node.is_some_and(|node| node.is_drained() && node.keeps_stuck_tasks);
+        let neighbors = self.neighbors(old);
+        let has_proxy = is_proxy || neighbors.iter().any(|(member, _)| member.is_proxy);
+        let cannot_leave = |(member, progress): &&(Member<'_>, Progress)| match progress {
+            Progress::Stays if old.moves_to.is_some() => member.is_proxy != is_proxy,
+            Progress::Stays => keeps_stuck_tasks && has_proxy,
+            progress => *progress == Progress::Failed,
+        };
+        if neighbors.iter().any(|neighbor| cannot_leave(&neighbor)) {
+            let reason =
+                "a linked service does not start on another node, so its group keeps running on this one";
+            return Err(Blocked::new(WaitCause::NoSuitableNode, Prospect::NoMatch, reason));
+        }
+        let is_any_starting = neighbors.iter().any(|(_, progress)| *progress == Progress::Starting);
+        if is_any_starting { Err(wait_for_starts()) } else { Ok(()) }
+    }
+
+    fn members(&mut self) -> &[Member<'a>] {
+        self.members.get_or_insert_with(|| members_of(self.view))
+    }
+
+    pub fn is_proxy(&mut self) -> bool {
+        self.members().first().is_some_and(|own| own.is_proxy)
+    }
+
+    /// Includes the proxies that are starting or stopping.
+    fn proxies_beside(&mut self, task: &Task) -> Vec<&'a Task> {
+        let view = self.view;
+        if self.is_proxy() || view.is_lost(task) {
+            return Vec::new();
+        }
+        let proxies = self.members().iter().filter(|member| member.is_proxy);
+        let tasks = proxies.flat_map(|proxy| view.state.tasks_of(&proxy.service.id));
+        tasks
+            .filter(|proxy| proxy.node == task.node && !proxy.is_held && !proxy.status.state.is_final())
+            .collect()
+    }
+
+    fn neighbors(&mut self, old: &Task) -> &Neighbors<'a> {
+        let view = self.view;
+        let members = self.members.get_or_insert_with(|| members_of(view));
+        self.neighbors.entry(old.node).or_insert_with(|| neighbors_on(view, members, old.node))
+    }
+}
+
+fn wait_for_starts() -> Blocked {
+    let reason = "waiting until its linked services have started on their new node";
+    Blocked::new(WaitCause::Predecessor, Prospect::Soon, reason)
+}
+
+fn wait_for_exit(proxy: &Task) -> Blocked {
+    let reason = format!("waiting until its proxy {} has left the node", proxy.service_name);
+    Blocked::new(WaitCause::Predecessor, Prospect::Soon, reason)
+}
+
+fn members_of<'a>(view: &ServiceView<'a>) -> Vec<Member<'a>> {
+    let group = Group::inseparable(view.state, &view.service.spec);
+    let mut members = Vec::new();
+    for member in group.iter().flat_map(|group| &group.members) {
+        let service = if members.is_empty() { Some(view.service) } else { member.replicated(view.state) };
+        members.extend(service.map(|service| Member { service, is_proxy: member.service.is_proxy() }));
+    }
+    members
+}
+
+fn neighbors_on<'a>(view: &ServiceView<'a>, members: &[Member<'a>], node: NodeId) -> Neighbors<'a> {
+    let following = LazyCell::new(|| tasks_that_follow(view));
+    let follows = |task: TaskId| following.contains(&task);
+    let others = members.iter().skip(1);
+    others.filter_map(|member| Some((*member, progress(view, member.service, node, &follows)?))).collect()
+}
+
+/// `None` if the service does not run on the node. A replica that has no replacement may be waiting for its turn, so it counts only
+/// while none has one.
+fn progress(
+    view: &ServiceView<'_>,
+    service: &Service,
+    node: NodeId,
+    follows: &dyn Fn(TaskId) -> bool,
+) -> Option<Progress> {
+    let ServiceView { state, now_ms, .. } = *view;
+    let here = Vec::from_iter(running(state, service).filter(|task| task.node == node));
+    if here.is_empty() {
+        return None;
+    }
+    let view = ServiceView::new(state, service, now_ms);
+    let can_take_over = |new: &&Task| {
+        let awaits_release = service.awaits_start() && new.version == service.version;
+        !(awaits_release || view.is_lost(new) || is_evicted(&view, new, new.version))
+    };
+    let successors = here.iter().flat_map(|old| state.rivals_of(old)).filter(can_take_over);
+    let of_successors = successors.map(|new| progress_of_successor(&view, new)).min();
+    of_successors.or_else(|| here.iter().filter_map(|old| prospect_of(&view, old, follows)).min())
+}
+
+fn progress_of_successor(view: &ServiceView<'_>, new: &Task) -> Progress {
+    let ServiceView { state, service, now_ms, .. } = *view;
+    let is_prepared = new.is_held && new.status.is_prepared;
+    let has_running_replica = || running(state, service).any(|task| task.node == new.node);
+    match task_result(service, new, MANY_FAILURES, now_ms) {
+        TaskResult::Failed(_) | TaskResult::LacksData(_) => Progress::Failed,
+        _ if new.is_running() || new.status.is_periodic() => Progress::Arrived,
+        _ if is_prepared && has_running_replica() => Progress::Arrived,
+        _ if is_prepared => Progress::Prepared,
+        _ => Progress::Starting,
+    }
+}
+
+/// For a task without a successor. `None` if it gets one only after a linked service has left with its files.
+fn prospect_of<'a>(
+    view: &ServiceView<'a>,
+    old: &'a Task,
+    follows: &dyn Fn(TaskId) -> bool,
+) -> Option<Progress> {
+    let ServiceView { state, service, .. } = *view;
+    if old.moves_to.is_some() {
+        return Some(Progress::Starting);
+    }
+    let is_updated_away =
+        is_displaced(state, service, old) && service.is_in_update() && !service.awaits_start();
+    let is_following = follows(old.id);
+    if !(is_evicted(view, old, old.version) || is_updated_away || is_following) {
+        return Some(Progress::Stays);
+    }
+    let has_failed =
+        |new: &Task| new.node != old.node && new.created_ms > old.created_ms && new.status.failures > 0;
+    let is_second_attempt = state.tasks_in(&service.id, old.slot_id()).any(has_failed);
+    let expected = if is_second_attempt { Progress::Failed } else { Progress::Starting };
+    let version = if is_updated_away { service.version } else { old.version };
+    match node_for_successor(view, old, version, None) {
+        _ if is_following => Some(expected),
+        // Without a held task, the service cannot show that it is ready to stop first.
+        Ok(node) => can_hold(state, node).then_some(expected),
+        Err(blocked) if blocked.prospect == Prospect::Soon => Some(expected),
+        Err(_) if matches!(holding_tie(state, service, old), Some(Tie::Files | Tie::EssentialFiles)) => None,
+        Err(_) => Some(Progress::Stays),
+    }
+}
