@@ -13,7 +13,6 @@ use crate::reunion::{node_for_successor, tasks_that_follow};
 use crate::slots::{ServiceView, running};
 use crate::task_result::{TaskResult, task_result};
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
 use alloc::vec::Vec;
 use core::cell::LazyCell;
 use swarm_model::{NodeId, Service, ServiceId, Task, TaskId};
@@ -89,10 +88,14 @@ impl<'v, 'a> Departures<'v, 'a> {
         let has_visitors =
             |proxy: &&Task| proxy.is_running() && !(proxy.is_fallback && why == Replacement::Outdated);
         let mut proxies = self.proxies_beside(old).into_iter().filter(has_visitors);
-        match proxies.find(|proxy| has_arrived && self.is_leaving(proxy)) {
-            Some(proxy) => Err(wait_for_exit(proxy)),
-            None => Ok(()),
+        if has_arrived && proxies.any(|proxy| self.is_leaving(proxy)) {
+            return Err(Blocked::new(
+                WaitCause::Linked,
+                Prospect::Soon,
+                "waiting until its proxy has left the node",
+            ));
         }
+        Ok(())
     }
 
     fn is_leaving(&mut self, other: &Task) -> bool {
@@ -158,12 +161,7 @@ impl<'v, 'a> Departures<'v, 'a> {
 
 fn wait_for_starts() -> Blocked {
     let reason = "waiting until its linked services have started on their new node";
-    Blocked::new(WaitCause::Predecessor, Prospect::Soon, reason)
-}
-
-fn wait_for_exit(proxy: &Task) -> Blocked {
-    let reason = format!("waiting until its proxy {} has left the node", proxy.service_name);
-    Blocked::new(WaitCause::Predecessor, Prospect::Soon, reason)
+    Blocked::new(WaitCause::Linked, Prospect::Soon, reason)
 }
 
 fn members_of<'a>(view: &ServiceView<'a>) -> Vec<Member<'a>> {

@@ -3,11 +3,12 @@
 use crate::classify::MANY_FAILURES;
 use crate::drain_order::DrainOrder;
 use crate::linked::{Tie, holding_tie};
-use crate::obstacle::{Prospect, Waiting, mismatch, unavailability};
+use crate::obstacle::{Prospect, WaitCause, Waiting, mismatch, unavailability};
 use crate::presence::Presence;
 use crate::slots::{ServiceView, SlotView};
+use crate::steps::Steps;
 use crate::task_result::{TaskResult, is_stuck, task_result};
-use crate::waiting::waiting;
+use crate::waiting::single_pass;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
@@ -79,6 +80,7 @@ pub fn drain_status(
         state.tasks_on(&node.id).map(|task| task.service).chain(followed.iter().map(|(id, _)| *id)).collect();
     let may_be_affected =
         |service: &&Service| known.contains(&service.id) || !service.spec.local_volumes.is_empty();
+    let mut linked_waits = Vec::new();
     for service in state.services().filter(|service| !service.spec.mode.is_global()).filter(may_be_affected) {
         let Some(service) = service.in_effect() else {
             if let Some(entry) = idle_job(state, node, service) {
@@ -90,12 +92,32 @@ pub fn drain_status(
         for slot in &drain.view.wanted {
             let key = (service.id, slot.id.number());
             slots.extend(drain.report(slot, followed.contains(&key)).map(|entry| (key, entry)));
+            if drain.waiting.get(&slot.id).is_some_and(|waiting| waiting.cause == WaitCause::Linked) {
+                linked_waits.push((key, drain.awaited.clone()));
+            }
         }
     }
     if node.is_drained() && !Presence::of(state, node, now_ms).is_lost() && !state.is_scheduling_paused() {
         note_last_stops(state, node, &mut slots, now_ms);
     }
+    for (key, awaited) in linked_waits {
+        note_linked_wait(&mut slots, key, &awaited);
+    }
     slots.into_values().collect()
+}
+
+/// A slot that waits for linked services is stuck if one of them is.
+fn note_linked_wait(
+    slots: &mut BTreeMap<(ServiceId, u32), DrainSlot>,
+    key: (ServiceId, u32),
+    awaited: &BTreeSet<ServiceId>,
+) {
+    let is_stuck = |slot: &DrainSlot| slot.is_on_node && slot.phase == DrainPhase::Stuck;
+    if slots.values().any(|slot| awaited.contains(&slot.service) && is_stuck(slot))
+        && let Some(slot) = slots.get_mut(&key)
+    {
+        slot.phase = DrainPhase::Stuck;
+    }
 }
 
 /// The tasks that stop last share the fate of the tasks that they wait for.
@@ -190,15 +212,14 @@ struct ServiceDrain<'a> {
     view: ServiceView<'a>,
     node: &'a Node,
     waiting: BTreeMap<SlotId, Waiting>,
+    awaited: BTreeSet<ServiceId>,
 }
 
 impl<'a> ServiceDrain<'a> {
     fn new(view: ServiceView<'a>, node: &'a Node) -> Self {
-        let waiting = waiting(view.state, view.service, view.now_ms)
-            .into_iter()
-            .filter_map(|entry| Some((entry.slot?, entry)))
-            .collect();
-        Self { view, node, waiting }
+        let Steps { waiting, awaited, .. } = single_pass(&view, &mut || [0; 16]);
+        let waiting = waiting.into_iter().filter_map(|entry| Some((entry.slot?, entry))).collect();
+        Self { view, node, waiting, awaited }
     }
 
     /// `None` if the drain does not affect the slot.

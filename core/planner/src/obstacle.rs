@@ -133,6 +133,8 @@ pub enum WaitCause {
     SchedulingPaused,
     /// Another task has to exit first, or a volume has to arrive. That is part of a normal replacement.
     Predecessor,
+    /// Its linked services have to start on another node first, or its proxy has to exit.
+    Linked,
     /// A node's daemon has to return first, or its host has to fail.
     Daemon,
     /// The slot's task is on a Down node that has time left to return.
@@ -146,7 +148,7 @@ pub enum WaitCause {
 impl WaitCause {
     /// True if the slot only has to wait its turn, so that no time limit and no fallback applies.
     pub(crate) fn is_delay(self) -> bool {
-        matches!(self, Self::Predecessor | Self::Daemon | Self::Backend)
+        matches!(self, Self::Predecessor | Self::Linked | Self::Daemon | Self::Backend)
     }
 }
 

@@ -226,7 +226,7 @@ fn unplaced(state: &State, service: &Service, now_ms: u64) -> Option<ServiceTrou
         WaitCause::Volume => Some(volume_trouble(state, service, waiting)),
         WaitCause::NetworkFull | WaitCause::Limit => Some(ServiceTrouble::NoRoom(waiting.reason)),
         // The pause has one finding for the whole cluster, and a failed hook has its own.
-        WaitCause::SchedulingPaused | WaitCause::Predecessor | WaitCause::Backend => None,
+        WaitCause::SchedulingPaused | WaitCause::Predecessor | WaitCause::Linked | WaitCause::Backend => None,
         WaitCause::Gate => missing_prerequisite(state, service, now_ms)
             .map(|other| ServiceTrouble::AwaitsService(other.spec.name.to_string())),
     })

@@ -188,6 +188,16 @@ fn drain_is_stuck_with_all_sites_up_if_a_member_fails_on_the_new_node() {
 }
 
 #[test]
+fn drain_is_stuck_if_the_first_replica_of_a_peer_that_stops_first_fails() {
+    let [web, app, api] = shop();
+    let mut visits = Visits::new([web, app, stopping_first(with_replicas(2, api))], &[2, 3], 0);
+    visits.cluster.broken = "api";
+    visits.cluster.set_availability(0, Availability::Drain);
+    assert_eq!(visits.finish(), ["h0 h1", "h0 h1", "h0 h1 h1"]);
+    assert_eq!(Vec::from_iter(visits.drain_phases()), ["Stuck"]);
+}
+
+#[test]
 fn proxy_stays_with_a_peer_without_room_only_if_the_node_keeps_stuck_tasks() {
     for (keeps_stuck_tasks, expected) in [(true, ["h0 h1", "h0 h1", "h0"]), (false, ["h1", "h1", ""])] {
         let [web, app, api] = shop();
