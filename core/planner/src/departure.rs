@@ -21,6 +21,8 @@ use swarm_model::{NodeId, Service, ServiceId, Task, TaskId};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Progress {
     Failed,
+    /// An update takes it to another node, but its release starts it only after other steps. Those may be waiting here.
+    Postponed,
     /// A replacement is about to be placed, gets its image, or is not ready yet.
     Starting,
     /// A replacement has its image, and is held.
@@ -127,8 +129,14 @@ impl<'v, 'a> Departures<'v, 'a> {
                 "a linked service does not start on another node, so its group keeps running on this one";
             return Err(Blocked::new(WaitCause::NoSuitableNode, Prospect::NoMatch, reason));
         }
-        let is_any_starting = neighbors.iter().any(|(_, progress)| *progress == Progress::Starting);
-        if is_any_starting { Err(wait_for_starts()) } else { Ok(()) }
+        let is_any = |wanted: Progress| neighbors.iter().any(|(_, progress)| *progress == wanted);
+        let is_postponed = has_proxy && is_any(Progress::Postponed);
+        if is_postponed && old.moves_to.is_none() {
+            let reason = "a linked service starts on the new node only later in this release; \
+                          first deploy the new constraints of the proxy alone, and the others follow it";
+            return Err(Blocked::new(WaitCause::NoSuitableNode, Prospect::NoMatch, reason));
+        }
+        if is_postponed || is_any(Progress::Starting) { Err(wait_for_starts()) } else { Ok(()) }
     }
 
     fn members(&mut self) -> &[Member<'a>] {
@@ -194,6 +202,9 @@ fn progress(
     if here.is_empty() {
         return None;
     }
+    if service.awaits_start() && here.iter().any(|task| is_displaced(state, service, task)) {
+        return Some(Progress::Postponed);
+    }
     let view = ServiceView::new(state, service, now_ms);
     let can_take_over = |new: &&Task| {
         let awaits_release = service.awaits_start() && new.version == service.version;
@@ -227,8 +238,7 @@ fn prospect_of<'a>(
     if old.moves_to.is_some() {
         return Some(Progress::Starting);
     }
-    let is_updated_away =
-        is_displaced(state, service, old) && service.is_in_update() && !service.awaits_start();
+    let is_updated_away = is_displaced(state, service, old) && service.is_in_update();
     let is_following = follows(old.id);
     if !(is_evicted(view, old, old.version) || is_updated_away || is_following) {
         return Some(Progress::Stays);

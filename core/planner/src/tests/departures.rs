@@ -1,6 +1,7 @@
 //! Tests that visitors find every service behind a proxy while its group changes its node.
 
 use super::linked::{SOCKET, on, proxy, reserving, service, uploads};
+use super::side_by_side::SAFE;
 use super::site_trials::on_network;
 use super::volume_moves::MOVE;
 use super::*;
@@ -114,9 +115,13 @@ impl Visits {
         }
     }
 
-    fn pin_to_h2(&mut self, n: u64) {
+    fn pinned_to_h2(&self, n: u64) -> StoredSpec {
         let spec = on("h2", (*self.cluster.service(n).spec).clone());
-        self.cluster.update_safely(n, StoredSpec { template: format!("{} ", spec.template).into(), ..spec });
+        StoredSpec { template: format!("{} ", spec.template).into(), ..spec }
+    }
+
+    fn pin_to_h2(&mut self, n: u64) {
+        self.cluster.update_safely(n, self.pinned_to_h2(n));
     }
 
     fn drain_phases(&self) -> BTreeSet<String> {
@@ -254,6 +259,17 @@ fn update_that_moves_the_proxy_fails_if_a_peer_cannot_follow() {
     visits.finish::<3>();
     assert_eq!(visits.cluster.service(1).update.unwrap().phase, UpdatePhase::RolledBack);
     assert!(visits.cluster.live(1).iter().any(|task| task.is_running() && task.node == id(0)));
+}
+
+#[test]
+fn update_that_moves_the_proxy_fails_if_the_release_holds_a_peer_back() {
+    let mut visits = Visits::new(shop(), &[2, 3], 0);
+    let spec = visits.pinned_to_h2(2);
+    visits.cluster.update_as(2, spec, ReleasePart { holds_start: true, ..SAFE });
+    assert!(visits.cluster.service(2).awaits_start());
+    visits.pin_to_h2(1);
+    visits.run(STEPS * 3);
+    assert_eq!(visits.cluster.service(1).update.unwrap().phase, UpdatePhase::RolledBack);
 }
 
 #[test]

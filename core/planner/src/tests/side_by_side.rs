@@ -40,6 +40,10 @@ impl Cluster {
     }
 
     pub(super) fn update_safely(&mut self, n: u64, spec: StoredSpec) {
+        self.update_as(n, spec, SAFE);
+    }
+
+    pub(super) fn update_as(&mut self, n: u64, spec: StoredSpec, release: ReleasePart) {
         let change = ServiceChange::To(Box::new(spec));
         let update = UpdateService {
             service: id(n),
@@ -47,7 +51,7 @@ impl Cluster {
             if_revision: None,
             same_container: Vec::new(),
             is_redeploy: true,
-            release: SAFE,
+            release,
         };
         assert!(matches!(self.ask(Command::UpdateService(Box::new(update))), Reply::Service { .. }));
     }
