@@ -230,12 +230,15 @@ impl Probe {
     }
 
     /// How long a container waits after its probes have passed. A proxy opens its ports before it has asked the Docker socket for its
-    /// sites, and responds with 404 meanwhile.
-    pub fn warm_up(task: &AssignedTask) -> Duration {
+    /// sites, and responds with 404 meanwhile. The wait helps only if another one of these endpoints takes the visitors.
+    pub fn warm_up<'e>(task: &AssignedTask, endpoints: impl Iterator<Item = &'e Endpoint>) -> Duration {
+        let others =
+            endpoints.filter(|other| other.readiness.is_ready() && !task.endpoints.contains(&other.id));
+        let is_served = others.flat_map(|other| &other.ports).any(|port| task.must_serve.has_port(port));
         let has_socket = || {
             TaskTemplate::parse(&task.template).is_ok_and(|template| template.container.has_engine_socket())
         };
-        if !task.must_serve.ports.is_empty() && has_socket() { PROXY_WARM_UP } else { Duration::ZERO }
+        if is_served && has_socket() { PROXY_WARM_UP } else { Duration::ZERO }
     }
 
     /// Grows with the wait, so that a server that compiles on its first request can finish.

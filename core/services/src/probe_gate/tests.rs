@@ -7,7 +7,9 @@ use crate::{
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::Ipv4Addr;
-use swarm_model::{FailureReason, Protocol, PublishedPort, REGRESSION_CHECK_LABEL, Readiness, TaskStatus};
+use swarm_model::{
+    Endpoint, FailureReason, Id, Protocol, PublishedPort, REGRESSION_CHECK_LABEL, Readiness, TaskStatus,
+};
 
 const HEALTHY: ContainerState = ContainerState::Running(Health::Healthy);
 
@@ -331,16 +333,43 @@ fn page_with_which_a_task_has_just_become_ready_counts_in_its_recheck() {
     }
 }
 
+fn endpoint_with(port: PublishedPort, readiness: Readiness) -> Endpoint {
+    Endpoint {
+        id: Id::from_random([3; 16]),
+        network: Id::from_random([4; 16]),
+        node: Id::from_random([5; 16]),
+        sandbox: Id::from_random([6; 16]),
+        name: "old".parse().unwrap(),
+        aliases: Vec::new(),
+        addresses: Vec::new(),
+        mac: "02:00:00:00:00:01".parse().unwrap(),
+        created_ms: 0,
+        ports: Vec::from([port]),
+        virtuals: Vec::new(),
+        readiness,
+        labels: None,
+        is_ipv6_disabled: false,
+        route_target: None,
+        is_fallback: false,
+    }
+}
+
 #[test]
-fn only_a_proxy_that_takes_over_visitors_warms_up() {
+fn proxy_warms_up_only_while_another_one_has_the_visitors() {
     let with_socket =
         r#"{"ContainerSpec": {"Mounts": [{"Type": "bind", "Source": "/run/docker.sock", "Target": "/s"}]}}"#;
     let port = PublishedPort { protocol: Protocol::Tcp, target: 80, published: 80 };
-    for (template, ports, seconds) in
-        [(with_socket, &[port][..], 2), (with_socket, &[], 0), ("{}", &[port], 0)]
-    {
-        let must_serve = Serving { ports: ports.iter().copied().collect(), ..Serving::default() };
-        let task = AssignedTask { must_serve, ..crate::testing::task(template) };
-        assert_eq!(Probe::warm_up(&task), Duration::from_secs(seconds));
+    let serving = endpoint_with(port, Readiness::Ready);
+    for (template, endpoint, is_own, seconds) in [
+        (with_socket, &serving, false, 2),
+        (with_socket, &serving, true, 0),
+        (with_socket, &endpoint_with(port, Readiness::Stopping), false, 0),
+        (with_socket, &endpoint_with(PublishedPort { published: 81, ..port }, Readiness::Ready), false, 0),
+        ("{}", &serving, false, 0),
+    ] {
+        let must_serve = Serving { ports: [port].into(), ..Serving::default() };
+        let endpoints = Vec::from_iter(is_own.then_some(endpoint.id));
+        let task = AssignedTask { must_serve, endpoints, ..crate::testing::task(template) };
+        assert_eq!(Probe::warm_up(&task, [endpoint].into_iter()), Duration::from_secs(seconds));
     }
 }

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::api::ContainerDetails;
-use swarm_model::{AssignedTask, TaskId};
+use swarm_model::{AssignedTask, NodeAssignment, TaskId};
 use swarm_netns::NetNs;
 use swarm_services::{OpenPort, Probe, ProbeFailure, ProbeGate, is_gated};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -39,7 +39,6 @@ struct ProbedContainer {
     netns: PathBuf,
     probes: Vec<Probe>,
     may_guess: bool,
-    warm_up: Duration,
 }
 
 impl Prober {
@@ -103,14 +102,7 @@ fn with_gate<T>(host: &WorkerContext, task: TaskId, act: impl FnOnce(&mut ProbeG
 impl ProbedContainer {
     fn new(task: &AssignedTask, details: &ContainerDetails, probes: Vec<Probe>) -> Self {
         let netns = details.network_settings.sandbox_key.clone();
-        Self {
-            task: task.id,
-            id: details.id.clone(),
-            netns,
-            probes,
-            may_guess: OpenPort::may_guess(task),
-            warm_up: Probe::warm_up(task),
-        }
+        Self { task: task.id, id: details.id.clone(), netns, probes, may_guess: OpenPort::may_guess(task) }
     }
 
     async fn probe(self, host: Arc<WorkerContext>) {
@@ -141,9 +133,14 @@ impl ProbedContainer {
                 sleep(Probe::pause(began.elapsed())).await;
             }
         }
-        sleep(self.warm_up).await;
+        sleep(host.cluster.assignments.read(|assigned| self.warm_up(assigned))).await;
         with_gate(host, self.task, |gate| gate.note_pass(&self.id));
         board.note_container_event(&self.id);
+    }
+
+    fn warm_up(&self, assigned: &NodeAssignment) -> Duration {
+        let task = assigned.tasks.get(&self.task);
+        task.map_or(Duration::ZERO, |task| Probe::warm_up(task, assigned.endpoints.values()))
     }
 
     /// Returns true if the container has to pass again.
