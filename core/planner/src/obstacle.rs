@@ -133,7 +133,7 @@ pub enum WaitCause {
     SchedulingPaused,
     /// Another task has to exit first, or a volume has to arrive. That is part of a normal replacement.
     Predecessor,
-    /// Its linked services have to start on another node first, or its proxy has to exit.
+    /// The task waits until its linked services have started on another node, or until its proxy has exited.
     Linked,
     /// A node's daemon has to return first, or its host has to fail.
     Daemon,

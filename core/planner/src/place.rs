@@ -103,10 +103,6 @@ impl<'v, 'a> Placer<'v, 'a> {
         volumes.iter().find_map(|name| self.view.state.closing_user(self.view.service, node.id, name))
     }
 
-    pub fn can_hold(&self, node: &Node) -> bool {
-        can_hold(self.view.state, node)
-    }
-
     pub fn place(
         &mut self,
         target: &Target<'v, 'a>,
@@ -194,7 +190,7 @@ impl<'v, 'a> Placer<'v, 'a> {
         self.room.check_task_limit().ok()?;
         let other = short.and_then(|short| self.node_except(target, short));
         let node = other.or_else(|| self.node_of_old(target, old).filter(|node| node.id != held.node))?;
-        let is_held = self.can_hold(node);
+        let is_held = can_hold(self.view.state, node);
         is_held.then(|| self.place(target, node, &[held], is_held))
     }
 
@@ -224,7 +220,7 @@ impl<'v, 'a> Placer<'v, 'a> {
         let has_room = self.room.check_task_limit().is_ok()
             && self.room.check_endpoints(target.version, target.spec, ForTask::New, &[failing]).is_ok();
         let node = self.node_without_failures(target, failing).filter(|_| has_room)?;
-        Some(self.place(target, node, &[failing], self.can_hold(node)))
+        Some(self.place(target, node, &[failing], can_hold(self.view.state, node)))
     }
 
     /// Another node for a task that keeps failing. `None` if the task is tied to its node, or tasks have kept failing on all others too.

@@ -19,7 +19,7 @@ use crate::memory::MemoryReports;
 use crate::obstacle::{Blocked, Prospect, WaitCause, Waiting, unavailability};
 use crate::pace::Pace;
 use crate::patience::{Patience, Wait};
-use crate::place::Placer;
+use crate::place::{Placer, can_hold};
 use crate::prerequisites::check_prerequisites;
 use crate::rebalance::FailingNodes;
 use crate::reunion::is_off_course;
@@ -401,11 +401,11 @@ impl<'v, 'a> Replacer<'v, 'a> {
         let awaits_peers =
             target.tasks.old.is_some_and(|(old, _)| self.departures.leaves_peers(old, spot.node.id));
         // If it goes beside the old task, the held task's node says whether it has the memory for both.
-        let prefers_to_wait = (goes_beside || awaits_peers) && self.placer.can_hold(spot.node);
+        let prefers_to_wait = (goes_beside || awaits_peers) && can_hold(self.view.state, spot.node);
         let is_held = waits_for_exit || spot.awaits_volume || target.awaits_hook || prefers_to_wait;
         self.stop_superseded(&target.tasks);
         self.stop(idle_evicted);
-        if is_held && !self.placer.can_hold(spot.node) {
+        if is_held && !can_hold(self.view.state, spot.node) {
             // A later plan places the new task, after the old one has exited.
             return target.tasks.old.map_or(Ok(()), |(old, _)| self.take_down(target, old));
         }

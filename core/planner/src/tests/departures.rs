@@ -203,7 +203,7 @@ fn drain_is_stuck_if_the_first_replica_of_a_peer_that_stops_first_fails() {
 }
 
 #[test]
-fn proxy_stays_with_a_peer_without_room_only_if_the_node_keeps_stuck_tasks() {
+fn proxy_stays_with_a_stuck_peer_only_if_the_node_keeps_it() {
     for (keeps_stuck_tasks, expected) in [(true, ["h0 h1", "h0 h1", "h0"]), (false, ["h1", "h1", ""])] {
         let [web, app, api] = shop();
         let mut cluster = Cluster::with_services([web, app, reserving(7, api)]);
