@@ -145,9 +145,9 @@ impl<'a> SlotTasks<'a> {
             let has_other_version = Some(task.version) != slot_version;
             (
                 !task.is_running(),
+                !served.contains(&task.node),
                 *why,
                 has_other_version,
-                !served.contains(&task.node),
                 task.status.since_ms,
                 task.id,
             )

@@ -6,7 +6,7 @@
 //! once the others have started or have their images.
 
 use crate::classify::{MANY_FAILURES, Replacement, is_evicted};
-use crate::linked::{Group, Tie, holding_tie, is_displaced};
+use crate::linked::{Group, Tie, has_moving_volume, holding_tie, is_displaced};
 use crate::obstacle::{Blocked, Prospect, WaitCause};
 use crate::place::can_hold;
 use crate::reunion::{node_for_successor, tasks_that_follow};
@@ -189,6 +189,18 @@ fn neighbors_on<'a>(view: &ServiceView<'a>, members: &[Member<'a>], node: NodeId
     others.filter_map(|member| Some((*member, progress(view, member.service, node, &follows)?))).collect()
 }
 
+/// True once a service without a volume has come so far that a move can stop the users of its volumes on the node. A proxy starts only
+/// after that. `follows`: true for the tasks that are going to be moved.
+pub fn is_ahead(
+    view: &ServiceView<'_>,
+    is_proxy: bool,
+    node: NodeId,
+    follows: &dyn Fn(TaskId) -> bool,
+) -> bool {
+    let enough = if is_proxy { Progress::Prepared } else { Progress::Arrived };
+    progress(view, view.service, node, follows).is_none_or(|progress| progress >= enough)
+}
+
 /// `None` if the service does not run on the node. A replica that has no replacement may be waiting for its turn, so it counts only
 /// while none has one.
 fn progress(
@@ -235,7 +247,7 @@ fn prospect_of<'a>(
     follows: &dyn Fn(TaskId) -> bool,
 ) -> Option<Progress> {
     let ServiceView { state, service, .. } = *view;
-    if old.moves_to.is_some() {
+    if old.moves_to.is_some() || has_moving_volume(state, old) {
         return Some(Progress::Starting);
     }
     let is_updated_away = is_displaced(state, service, old) && service.is_in_update();

@@ -1,14 +1,18 @@
 //! Makes a volume move take along the services without which the volume's users do not work.
 
-use crate::linked::{Group, Tie};
+use crate::classify::MANY_FAILURES;
+use crate::departure::is_ahead;
+use crate::linked::{Group, Tie, has_running_user};
 use crate::obstacle::{Prospect, mismatch};
 use crate::pace::has_been_tried;
 use crate::reunion::{Stray, strays};
+use crate::slots::ServiceView;
+use crate::task_result::{TaskResult, task_result};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{DnsName, Node, NodeId, REUNION_LEVEL, Service, Task, VolumeMove};
+use swarm_model::{DnsName, Node, NodeId, REUNION_LEVEL, Service, Task, TaskId, VolumeMove};
 use swarm_state::State;
 
 /// The groups of the services that mount these volumes of the node. Below `REUNION_LEVEL`, the leader may move none of their tasks.
@@ -40,7 +44,7 @@ pub fn volumes_moving_with(state: &State, node: NodeId, name: &str) -> BTreeSet<
     volumes
 }
 
-/// The linked services that run on the node without a volume. They move once these volumes have.
+/// The linked services that run on the node without a volume. They move with these volumes.
 pub fn followers(state: &State, node: NodeId, volumes: &BTreeSet<String>) -> BTreeSet<String> {
     let members = member_names(state, node, volumes);
     let tasks = state.tasks_on(&node).filter(|task| task.is_live() && task.volumes.is_empty());
@@ -95,6 +99,45 @@ fn why_it_stays(
     (blocked.prospect != Prospect::Soon).then(|| format!("there is {}", blocked.reason))
 }
 
+/// Whether the services without a volume that belong to a proxy are ready on the target, so that the move can stop the volumes' users.
+/// Fails if one of them cannot follow.
+pub fn have_gone_ahead(state: &State, record: &VolumeMove, now_ms: u64) -> Result<bool, String> {
+    if !has_running_user(state, record) {
+        return Ok(true);
+    }
+    let mut is_done = true;
+    for group in of_proxies(state, &groups(state, record.from, &record.volumes)) {
+        let following = checked_strays(&group, record, now_ms)?;
+        for member in group.members.iter().filter(|member| member.service.spec.local_volumes.is_empty()) {
+            let Some(service) = member.replicated(state) else { continue };
+            let view = ServiceView::new(state, service, now_ms);
+            is_done &= is_stable_on(&view, record.to)?
+                && is_ahead(&view, member.service.is_proxy(), record.from, &|task| following.contains(&task));
+        }
+    }
+    Ok(is_done)
+}
+
+/// A task that has been stable does not count against the move if it fails while the volumes' users are down.
+fn is_stable_on(view: &ServiceView<'_>, node: NodeId) -> Result<bool, String> {
+    let ServiceView { state, service, now_ms, .. } = *view;
+    let mut is_stable = true;
+    for task in
+        state.tasks_of(&service.id).filter(|task| task.is_live() && task.node == node && !task.was_good)
+    {
+        match task_result(service, task, MANY_FAILURES, now_ms) {
+            TaskResult::Stable => {}
+            TaskResult::Starting | TaskResult::Failing(_) => {
+                is_stable &= task.is_held && state.rivals_of(task).any(Task::is_running)
+            }
+            TaskResult::Failed(why) | TaskResult::LacksData(why) => {
+                return Err(cannot_follow(state, service, node, &why));
+            }
+        }
+    }
+    Ok(is_stable)
+}
+
 /// Whether the linked services without a volume have followed a completed move. Fails if one of them cannot.
 pub fn have_followed(state: &State, record: &VolumeMove, now_ms: u64) -> Result<bool, String> {
     let groups = groups(state, record.to, &record.volumes);
@@ -103,21 +146,31 @@ pub fn have_followed(state: &State, record: &VolumeMove, now_ms: u64) -> Result<
     let is_any_moving = services
         .flat_map(|service| state.tasks_of(&service.id))
         .any(|task| task.is_live() && task.moves_to.is_some());
-    let of_proxies =
-        groups.iter().flat_map(Group::proxies).filter_map(|proxy| Group::of_finder(state, proxy));
     let mut is_done = !is_any_moving;
-    for stray in
-        of_proxies.flat_map(|group| strays(&group, now_ms)).filter(|stray| stray.home.id == record.to)
-    {
-        if let Some(why) = failure(state, &stray, record, now_ms) {
-            return Err(format!(
-                "service \"{}\" cannot follow to {}: {why}",
-                stray.service.spec.name, stray.home.hostname
-            ));
-        }
-        is_done = false;
+    for group in of_proxies(state, &groups) {
+        is_done &= checked_strays(&group, record, now_ms)?.is_empty();
     }
     Ok(is_done)
+}
+
+fn of_proxies<'a>(state: &'a State, groups: &[Group<'a>]) -> Vec<Group<'a>> {
+    groups.iter().flat_map(Group::proxies).filter_map(|proxy| Group::of_finder(state, proxy)).collect()
+}
+
+/// The tasks that have yet to go to the target. Fails if one of them cannot.
+fn checked_strays(group: &Group<'_>, record: &VolumeMove, now_ms: u64) -> Result<BTreeSet<TaskId>, String> {
+    let mut tasks = BTreeSet::new();
+    for stray in strays(group, now_ms).iter().filter(|stray| stray.home.id == record.to) {
+        if let Some(why) = failure(group.state, stray, record, now_ms) {
+            return Err(cannot_follow(group.state, stray.service, record.to, &why));
+        }
+        tasks.insert(stray.task.id);
+    }
+    Ok(tasks)
+}
+
+fn cannot_follow(state: &State, service: &Service, node: NodeId, why: &str) -> String {
+    format!("service \"{}\" cannot follow to {}: {why}", service.spec.name, state.hostname(node))
 }
 
 /// `None` while it moves, or is about to.
@@ -125,8 +178,9 @@ fn failure(state: &State, stray: &Stray<'_>, record: &VolumeMove, now_ms: u64) -
     if stray.task.moves_to.is_some() {
         return None;
     }
-    let is_failed_successor =
-        |task: &&Task| task.node == record.to && task.revision > record.revision && has_been_tried(task);
+    let is_failed_successor = |task: &&Task| {
+        task.node == record.to && task.revision > record.revision && has_been_tried(task) && !task.was_good
+    };
     if let Some(failed) = state.tasks_in(&stray.service.id, stray.task.slot_id()).find(is_failed_successor) {
         return Some(failed.status.without_details().failure_message().into());
     }

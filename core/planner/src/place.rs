@@ -8,6 +8,7 @@ use crate::local_data::has_files_beside;
 use crate::lost::is_kept;
 use crate::obstacle::Blocked;
 use crate::patience::awaited_task;
+use crate::reunion::way_home;
 use crate::room::{ForTask, Room};
 use crate::slots::ServiceView;
 use crate::target::Target;
@@ -237,7 +238,7 @@ impl<'v, 'a> Placer<'v, 'a> {
             return self.node_of_old(target, last);
         }
         if self.candidates.is_linked(target.version, target.spec) {
-            return None;
+            return way_home(self.view, failing, target.version);
         }
         self.candidates
             .choose_without_failures(target.version, target.spec)

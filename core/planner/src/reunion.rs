@@ -14,7 +14,7 @@ use crate::slots::ServiceView;
 use crate::timers::AskedMoves;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use swarm_model::{Node, NodeId, REUNION_LEVEL, Revision, Service, ServiceId, Task, TaskId};
+use swarm_model::{MovePhase, Node, NodeId, REUNION_LEVEL, Revision, Service, ServiceId, Task, TaskId};
 use swarm_state::{Command, MAX_MOVES_PER_COMMAND, MoveTasks, State};
 
 /// The pause before a move that was canceled is tried again.
@@ -83,6 +83,18 @@ pub fn tasks_that_follow(view: &ServiceView<'_>) -> BTreeSet<TaskId> {
         .collect()
 }
 
+/// The node of the proxy's group, for a task that keeps failing apart from it. Such a task has stopped first for a move that was given up.
+pub fn way_home<'a>(view: &ServiceView<'a>, failing: &Task, version: Revision) -> Option<&'a Node> {
+    let ServiceView { state, service, .. } = *view;
+    let has_service = |group: &Group<'_>| group.specs().any(|spec| spec.name == service.spec.name);
+    let group = socket_groups(state, service).filter(Group::is_of_proxy).find(has_service)?;
+    let layout = Layout::of(&group);
+    let home = layout
+        .home()
+        .filter(|home| layout.gives_way(failing.node, *home) && group.moves().next().is_none())?;
+    node_for_successor(view, failing, version, Some(state.node(&home)?)).ok()
+}
+
 fn has_displaced_task(state: &State, service: &Service) -> bool {
     state.tasks_of(&service.id).any(|task| is_displaced(state, service, task))
 }
@@ -97,7 +109,8 @@ fn movable<'a>(group: &Group<'a>, strays: Vec<Stray<'a>>, now_ms: u64) -> Vec<St
 }
 
 /// An upgrade replaces no container, so a group that was apart before stays so until one of its tasks is replaced anyway. And a task
-/// that starts before the others may fail for that reason alone. A displaced service, and with it its release, waits for these moves.
+/// that starts before the others may fail for that reason alone. A displaced service and its release wait for these moves, and so does
+/// a volume that is about to move.
 fn may_reunite(group: &Group<'_>) -> bool {
     let state = group.state;
     let Some(cluster) = state.cluster().filter(|cluster| cluster.feature_level >= REUNION_LEVEL) else {
@@ -112,12 +125,12 @@ fn may_reunite(group: &Group<'_>) -> bool {
     let has_started = |task: &Task| task.is_running() || task.status.is_periodic() || has_been_tried(task);
     let is_changing =
         |service: &&Service| service.is_in_update() || state.release_involving(service).is_some();
-    let mut volumes = group.members.iter().flat_map(|member| member.volumes(state));
     let is_at_rest = live().any(|task| task.created_ms >= cluster.reunites_since_ms)
         && live().all(|task| has_started(task) && task.moves_to.is_none())
         && live().all(|task| slots.insert((task.service, task.slot)))
         && !services.iter().any(is_changing);
-    (is_at_rest || !displaced.is_empty()) && volumes.all(|(volume, node)| volume.node == node)
+    let phase = group.moves().next().map(|record| &record.phase);
+    phase.map_or(is_at_rest || !displaced.is_empty(), |phase| *phase == MovePhase::Preparing)
 }
 
 /// `group`: from [`Group::of_finder`].

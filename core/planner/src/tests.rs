@@ -54,6 +54,12 @@ fn id<K>(n: u64) -> Id<K> {
     format!("{n:x<25}").parse().unwrap()
 }
 
+/// Successive results of `draw` have equal distances, so a schedule from them would leave out some choices. Squaring removes that.
+fn below(drawn: &mut u128, limit: usize) -> usize {
+    let number = u128::from_be_bytes(draw(drawn));
+    (number.wrapping_mul(number) >> 96) as usize % limit
+}
+
 /// The bytes of the next id.
 fn draw(drawn: &mut u128) -> [u8; 16] {
     *drawn += 1;

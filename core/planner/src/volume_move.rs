@@ -1,11 +1,11 @@
 //! Decides the next step of a volume move.
 //!
 //! During a move, the target counts as the home of the volumes, so `plan` places held tasks there. They reserve resources and pull their
-//! images, and the old tasks stop only when all of them could start. When the move ends, `plan` releases or replaces them as usual. If they
-//! fail on the target, the move turns around.
+//! images, and the old tasks stop only when all of them could start and their `followers` are ready. When the move ends, `plan` releases
+//! or replaces them as usual. If they fail on the target, the move turns around.
 
 use crate::absent::{AbsentNodes, Successor};
-use crate::followers::left_behind;
+use crate::followers::{have_gone_ahead, left_behind};
 use crate::move_result::{MoveResult, move_result};
 use crate::obstacle::{Obstacle, Prospect, mismatch, unavailability};
 use crate::presence::Presence;
@@ -66,6 +66,7 @@ pub fn next_move_action(state: &State, record: &VolumeMove, now_ms: u64) -> Opti
         }
         let actions =
             users.filter(|old| old.wanted).filter_map(|old| await_replacement(state, record, old, now_ms));
+        let actions = actions.chain(await_followers(state, record, direction, now_ms));
         let aborts_first = actions.min_by_key(|action| !matches!(action, MoveAction::Abort(_)));
         return Some(aborts_first.unwrap_or(MoveAction::StopTasks));
     }
@@ -89,6 +90,23 @@ fn watch(state: &State, record: &VolumeMove, now_ms: u64) -> MoveAction {
         MoveResult::Pending if can_return => MoveAction::Watch { limit_ms: WATCH_MS },
         MoveResult::Failed(reason) if can_return => MoveAction::Return(reason),
         MoveResult::Pending | MoveResult::Failed(_) | MoveResult::Stable => MoveAction::Keep,
+    }
+}
+
+/// `None` if the linked services are ready on the target. The volumes return even without them.
+fn await_followers(
+    state: &State,
+    record: &VolumeMove,
+    direction: Direction,
+    now_ms: u64,
+) -> Option<MoveAction> {
+    match have_gone_ahead(state, record, now_ms) {
+        Ok(true) => None,
+        Ok(false) => {
+            let reason = format!("the linked services have not started on {}", state.hostname(record.to));
+            Some(MoveAction::Wait { reason, limit_ms: PHASE_MS })
+        }
+        Err(reason) => (direction == Direction::Forward).then_some(MoveAction::Abort(reason)),
     }
 }
 

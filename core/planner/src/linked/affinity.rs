@@ -71,11 +71,15 @@ impl<'a> Affinity<'a> {
             return true;
         }
         let needed = self.needed_ties.get(&node.id);
-        let own_tie =
-            last.filter(|task| task.node == node.id).map(|task| Tie::of_task(self.group.state, own, task));
+        let last = last.filter(|task| task.node == node.id);
+        let own_tie = last.map_or(Tie::Task, |task| Tie::of_task(self.group.state, own, task));
+        let goes_ahead = || {
+            own_tie == Tie::Task
+                && self.needed.as_ref().is_some_and(|group| group.is_awaited_by_move(node.id))
+        };
         match obstacle.prospect() {
             Prospect::Soon => true,
-            Prospect::NodeUnavailable => needed.is_some_and(|tie| tie.holds(own_tie.unwrap_or(Tie::Task))),
+            Prospect::NodeUnavailable => needed.is_some_and(|tie| tie.holds(own_tie)) && !goes_ahead(),
             Prospect::NoRoom => needed.is_some() && !needs_several_nodes(spec),
             Prospect::NoMatch => false,
         }

@@ -10,5 +10,7 @@ mod warnings;
 
 pub use affinity::Affinity;
 pub use group::{Group, proxy_nodes};
-pub use ties::{Tie, Ties, firmest, holding_tie, is_displaced, ties_of_needed};
+pub use ties::{
+    Tie, Ties, firmest, has_moving_volume, has_running_user, holding_tie, is_displaced, ties_of_needed,
+};
 pub use warnings::{link_warnings, split_groups};

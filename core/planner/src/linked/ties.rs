@@ -4,7 +4,7 @@ use super::group::{Group, Member, has_files};
 use crate::obstacle::mismatch;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use swarm_model::{Node, NodeId, NodeState, Service, Task};
+use swarm_model::{Node, NodeId, NodeState, Service, Task, VolumeMove};
 use swarm_services::{Link, LocalFiles};
 use swarm_state::State;
 
@@ -51,15 +51,18 @@ impl Tie {
 
 impl Member<'_> {
     pub fn ties(&self, state: &State) -> Vec<(NodeId, Tie)> {
-        self.ties_without(state, |task| is_finished(state, task))
+        self.ties_without(state, |_| false)
     }
 
-    /// Leaves out the displaced tasks.
+    /// The ties that remain once its volumes have moved, and its displaced tasks have left.
     pub fn settled_ties(&self, state: &State) -> Vec<(NodeId, Tie)> {
         let is_leaving = |task: &Task| {
-            state.service(&task.service).is_some_and(|service| is_displaced(state, service, task))
+            let service = state.service(&task.service);
+            has_moving_volume(state, task)
+                || service.is_some_and(|service| is_displaced(state, service, task))
         };
-        self.ties_without(state, |task| is_finished(state, task) || is_leaving(task))
+        let volumes = self.volumes(state).map(|(_, node)| (node, Tie::Volume));
+        volumes.chain(self.ties_of_tasks(state, is_leaving)).collect()
     }
 
     /// A task holds nobody once its successor is ready. A service that shares its files waits until that successor runs.
@@ -69,18 +72,23 @@ impl Member<'_> {
             |new: &Task| new.is_running() || (!shares_files && new.is_held && new.status.is_prepared);
         let is_relieved =
             |task: &Task| state.rivals_of(task).any(|new| new.created_ms > task.created_ms && is_ready(new));
-        self.ties_without(state, |task| is_finished(state, task) || is_relieved(task))
+        self.ties_without(state, is_relieved)
     }
 
     fn ties_without(&self, state: &State, is_left_out: impl Fn(&Task) -> bool) -> Vec<(NodeId, Tie)> {
         let volumes = self.volumes(state).map(|(volume, _)| (volume.node, Tie::Volume));
+        volumes.chain(self.ties_of_tasks(state, is_left_out)).collect()
+    }
+
+    fn ties_of_tasks(&self, state: &State, is_left_out: impl Fn(&Task) -> bool) -> Vec<(NodeId, Tie)> {
         let spec = self.service.spec;
         if spec.mode.is_job() || spec.mode.concurrent_tasks() == Some(0) {
-            return volumes.collect();
+            return Vec::new();
         }
-        let tasks = self.current_tasks(state).into_iter().filter(|task| !is_left_out(task));
+        let tasks = self.current_tasks(state).into_iter();
+        let tasks = tasks.filter(|task| !is_finished(state, task) && !is_left_out(task));
         let tasks = tasks.map(|task| (task.node, Tie::of_task(state, self, task)));
-        volumes.chain(tasks).chain(self.only_node(state).map(|node| (node, Tie::Constraints))).collect()
+        tasks.chain(self.only_node(state).map(|node| (node, Tie::Constraints))).collect()
     }
 
     fn only_node(&self, state: &State) -> Option<NodeId> {
@@ -95,6 +103,18 @@ impl Group<'_> {
     pub fn ties_of_others(&self) -> Ties {
         firmest(self.members.iter().skip(1).flat_map(|member| member.lasting_ties(self.state)))
     }
+
+    /// The active moves of its volumes.
+    pub fn moves(&self) -> impl Iterator<Item = &VolumeMove> {
+        let volumes = self.members.iter().flat_map(|member| member.volumes(self.state));
+        volumes.filter_map(|(volume, _)| self.state.move_at(volume.node, &volume.name))
+    }
+
+    /// True if the group has a proxy, and a move from this node waits for the tasks without data to go ahead.
+    pub fn is_awaited_by_move(&self, node: NodeId) -> bool {
+        let is_waiting = |record: &VolumeMove| record.from == node && has_running_user(self.state, record);
+        self.moves().any(is_waiting) && self.proxies().next().is_some()
+    }
 }
 
 /// True if the task's slot gets no other one.
@@ -107,6 +127,17 @@ fn is_finished(state: &State, task: &Task) -> bool {
 pub fn is_displaced(state: &State, service: &Service, task: &Task) -> bool {
     let is_excluded = |node: &Node| !node.is_drained() && mismatch(state, &service.spec, node).is_some();
     task.is_live() && task.is_running() && state.node(&task.node).is_some_and(is_excluded)
+}
+
+/// True if a move takes one of the task's volumes away from its node.
+pub fn has_moving_volume(state: &State, task: &Task) -> bool {
+    task.volumes.iter().any(|name| state.move_target(task.node, name).is_some())
+}
+
+/// True if the move has yet to stop a task that works.
+pub fn has_running_user(state: &State, record: &VolumeMove) -> bool {
+    let mut users = record.volumes.iter().flat_map(|name| state.volume_users(record.from, name));
+    users.any(|task| task.wanted && task.is_running())
 }
 
 pub fn firmest<T: Copy + Ord>(found: impl Iterator<Item = (NodeId, T)>) -> BTreeMap<NodeId, T> {

@@ -16,6 +16,17 @@ fn shop() -> [StoredSpec; 3] {
     [proxy(&[SOCKET]), service("shop_app", &[]), service("shop_api", &[])]
 }
 
+/// The volume `data` belongs to the proxy, to service 2, or to both. Service 3 has none.
+fn shops_with_data() -> [[StoredSpec; 3]; 3] {
+    let [web, app, api] = shop();
+    let app_with_data = service("shop_app", &["data:/data"]);
+    [
+        [proxy(&[SOCKET, "data:/acme", "/etc/traefik:/etc/traefik:ro"]), app, api.clone()],
+        [web, app_with_data.clone(), api.clone()],
+        [proxy(&[SOCKET, "acme:/acme"]), app_with_data, api],
+    ]
+}
+
 fn with_replicas(replicas: u32, spec: StoredSpec) -> StoredSpec {
     StoredSpec { mode: ServiceMode::Replicated { replicas }, ..spec }
 }
@@ -23,10 +34,6 @@ fn with_replicas(replicas: u32, spec: StoredSpec) -> StoredSpec {
 fn stopping_first(mut spec: StoredSpec) -> StoredSpec {
     spec.document = r#"{"UpdateConfig":{"Order":"stop-first"}}"#.into();
     spec
-}
-
-fn below(drawn: &mut u128, limit: usize) -> usize {
-    usize::from(draw(drawn)[3]) % limit
 }
 
 impl Cluster {
@@ -74,7 +81,7 @@ impl Visits {
         Self { cluster, sites: sites.into(), seed, drawn: seed << 32 }
     }
 
-    /// In each step, one service is planned, one task does what it is told, or a second passes.
+    /// In each step, one service is planned, one task does what it is told, or a volume move or the clock advances.
     fn run(&mut self, steps: usize) {
         for _ in 0..steps {
             let services = Vec::from_iter(self.cluster.state.services().cloned());
@@ -84,6 +91,7 @@ impl Visits {
             match below(&mut self.drawn, 5) {
                 0 | 1 => _ = self.cluster.lead_service(&services[service]),
                 2 | 3 => _ = self.cluster.work_on(&tasks[task]),
+                _ if self.cluster.drive_move() => {}
                 _ => self.cluster.now_ms += 1_000,
             }
             self.cluster.report_requests();
@@ -122,6 +130,23 @@ impl Visits {
 
     fn pin_to_h2(&mut self, n: u64) {
         self.cluster.update_safely(n, self.pinned_to_h2(n));
+    }
+
+    /// Moves the volume `data` to h3, and returns the record.
+    fn move_data(&mut self, number: u64) -> VolumeMove {
+        assert_eq!(self.cluster.begin_move(number, 0, 3), Reply::Done);
+        self.finish_move();
+        self.cluster.state.volume_move(&id(number)).unwrap().clone()
+    }
+
+    fn finish_move(&mut self) {
+        for _ in 0..STEPS {
+            if self.cluster.state.unfinished_moves().next().is_none() {
+                return;
+            }
+            self.run(10);
+        }
+        panic!("seed {}: the move does not end: {:?}", self.seed, self.cluster.running());
     }
 
     fn drain_phases(&self) -> BTreeSet<String> {
@@ -217,14 +242,64 @@ fn proxy_stays_with_a_stuck_peer_only_if_the_node_keeps_it() {
 
 #[test]
 fn followers_of_a_volume_stay_reachable() {
-    for seed in 0..SEEDS {
-        let [web, _, api] = shop();
-        let mut visits = Visits::new([web, service("shop_app", &["data:/data"]), api], &[3], seed);
-        visits.cluster.begin_move(MOVE, 0, 3);
-        while visits.cluster.step_move() {
-            visits.check();
+    for (seed, specs) in (0..SEEDS * 2).zip(shops_with_data().into_iter().cycle()) {
+        let mut visits = Visits::new(specs, &[3], seed);
+        if seed % 2 == 1 {
+            visits.cluster.drain_h0(true);
+            visits.run(STEPS / 4);
         }
-        assert_eq!(visits.finish(), ["h3"; 3]);
+        let record = visits.move_data(MOVE);
+        assert_eq!((record.phase, record.return_reason), (MovePhase::Complete, None), "seed {seed}");
+        assert_eq!(visits.finish(), ["h3"; 3], "seed {seed}");
+    }
+}
+
+#[test]
+fn follower_that_fails_aborts_the_move_before_the_volume_stops() {
+    for (seed, [web, app, api]) in (0..SEEDS * 2).zip(shops_with_data().into_iter().cycle()) {
+        let (api, sites) = if seed % 2 == 0 { (api, &[2, 3][..]) } else { (stopping_first(api), &[2][..]) };
+        let mut visits = Visits::new([web, app, api], sites, seed);
+        let kept = [1, 2].map(|n| visits.cluster.live(n)[0].id);
+        visits.cluster.broken_nodes.push(id(3));
+        let MovePhase::Aborted(reason) = visits.move_data(MOVE).phase else { panic!("seed {seed}") };
+        assert!(reason.contains("cannot follow to h3"), "seed {seed}: {reason}");
+        assert_eq!(visits.finish(), ["h0"; 3], "seed {seed}");
+        assert_eq!([1, 2].map(|n| visits.cluster.live(n)[0].id), kept, "seed {seed}");
+        visits.cluster.broken_nodes.clear();
+        visits.sites.clear();
+        visits.move_data(MOVE + 1);
+        assert_eq!(visits.finish(), ["h3"; 3], "seed {seed}");
+    }
+}
+
+#[test]
+fn followers_return_with_a_volume_that_turns_back() {
+    for (seed, specs) in (0..SEEDS).zip(shops_with_data().into_iter().cycle()) {
+        let owner = specs.iter().rposition(|spec| !spec.local_volumes.is_empty()).unwrap();
+        let mut visits = Visits::new(specs, &[3], seed);
+        visits.cluster.broken = ["web", "app"][owner];
+        visits.cluster.begin_move(MOVE, 0, 3);
+        while visits.cluster.state.volume_move(&id(MOVE)).unwrap().return_reason.is_none() {
+            assert!(visits.cluster.now_ms < 2_000_000, "seed {seed}");
+            visits.run(1);
+        }
+        visits.cluster.broken = "none";
+        visits.sites.retain(|_| owner == 1);
+        visits.finish_move();
+        assert_eq!(visits.finish(), ["h0"; 3], "seed {seed}");
+    }
+}
+
+#[test]
+fn group_ends_on_one_node_wherever_its_move_is_aborted() {
+    for (seed, specs) in (0..SEEDS * 3).zip(shops_with_data().into_iter().cycle()) {
+        let mut visits = Visits::new(specs, &[], seed);
+        visits.cluster.begin_move(MOVE, 0, 3);
+        let steps = below(&mut visits.drawn, STEPS / 2);
+        visits.run(steps);
+        let is_aborted =
+            visits.cluster.ask(Command::AbortMove { id: id(MOVE), reason: "test".into() }) == Reply::Done;
+        assert_eq!(visits.finish(), [if is_aborted { "h0" } else { "h3" }; 3], "seed {seed}");
     }
 }
 

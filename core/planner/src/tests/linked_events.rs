@@ -258,29 +258,6 @@ fn volume_move_takes_the_whole_group() {
 }
 
 #[test]
-fn volume_returns_if_a_follower_fails_and_moves_at_the_next_attempt() {
-    let mut cluster = Cluster::with_services([app_with_data(), proxy(&[SOCKET]), service("shop_api", &[])]);
-    for (number, missing, expected) in [(MOVE, "api", "h0"), (MOVE + 1, "none", "h3")] {
-        cluster.missing = missing;
-        assert_eq!(cluster.begin_move(number, 0, 3), Reply::Done);
-        assert!((0..120).any(|_| !cluster.step_move()), "the move does not end");
-        let record = cluster.state.volume_move(&id(number)).unwrap().clone();
-        while move_result(&cluster.state, &record, cluster.now_ms, |_, _| true) == MoveResult::Pending {
-            assert!(cluster.now_ms < 2_000_000, "the tasks do not become stable");
-            cluster.now_ms += 1_000;
-            cluster.advance();
-        }
-        assert_eq!(cluster.places(), [expected; 3]);
-        let reason = record.return_reason;
-        assert_eq!(
-            reason.is_some_and(|reason| reason.contains("\"shop_api\" cannot follow")),
-            expected == "h0"
-        );
-        cluster.settle();
-    }
-}
-
-#[test]
 fn volume_move_is_rejected_if_a_linked_service_cannot_follow() {
     for (other, words) in [
         (on("h0", proxy(&[SOCKET])), "first let the service run on both nodes"),
@@ -309,7 +286,7 @@ fn group_with_host_paths_follows_a_volume_from_a_drained_node() {
 fn proxy_ends_beside_its_peers_after_any_events() {
     for seed in 0..12 {
         let mut drawn = seed << 32;
-        let mut below = |limit: u8| u64::from(draw(&mut drawn)[3] % limit);
+        let mut below = |limit| below(&mut drawn, limit) as u64;
         let mut web = if below(4) == 0 { proxy(&[SOCKET, "acme:/acme"]) } else { proxy(&[SOCKET]) };
         web.update.monitor_ms = 1_000 + 60_000 * below(2);
         let app = if below(4) == 0 { app_with_data() } else { app() };

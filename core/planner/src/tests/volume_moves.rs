@@ -17,12 +17,21 @@ impl Cluster {
 
     /// One step of the move, of the planner and of the nodes. False if no move is active.
     pub(super) fn step_move(&mut self) -> bool {
+        let is_moving = self.drive_move();
+        if is_moving {
+            self.lead();
+            self.work();
+        }
+        is_moving
+    }
+
+    /// One step of the move alone.
+    pub(super) fn drive_move(&mut self) -> bool {
         let Some(record) = self.state.unfinished_moves().next().cloned() else { return false };
         let advance =
             |step| Command::AdvanceMove(AdvanceMove { id: record.id, attempt: record.attempt, step });
         let command = match next_move_action(&self.state, &record, self.now_ms).unwrap() {
-            MoveAction::Wait { .. } => Command::NoOp,
-            MoveAction::Watch { .. } => {
+            MoveAction::Wait { .. } | MoveAction::Watch { .. } => {
                 self.now_ms += 1_000;
                 Command::NoOp
             }
@@ -40,8 +49,6 @@ impl Cluster {
             }
         };
         assert_eq!(self.ask(command), Reply::Done);
-        self.lead();
-        self.work();
         true
     }
 
