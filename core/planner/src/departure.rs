@@ -13,6 +13,7 @@ use crate::reunion::{node_for_successor, tasks_that_follow};
 use crate::slots::{ServiceView, running};
 use crate::task_result::{TaskResult, task_result};
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
 use alloc::vec::Vec;
 use core::cell::LazyCell;
 use swarm_model::{NodeId, Service, ServiceId, Task, TaskId};
@@ -37,6 +38,7 @@ enum Progress {
 struct Member<'a> {
     service: &'a Service,
     is_proxy: bool,
+    declares_site: bool,
 }
 
 /// The other members that run on one node.
@@ -72,7 +74,7 @@ impl<'v, 'a> Departures<'v, 'a> {
         if !self.leaves_peers(old, new.node) {
             return Ok(());
         }
-        self.check_neighbors(old)?;
+        self.check_neighbors(old, new)?;
         let is_awaited = |(peer, progress): &(Member<'_>, _)| !peer.is_proxy && *progress < Progress::Arrived;
         if self.neighbors(old).iter().any(is_awaited) { Err(wait_for_starts()) } else { Ok(()) }
     }
@@ -82,7 +84,7 @@ impl<'v, 'a> Departures<'v, 'a> {
         if !old.is_running() || new.node == old.node {
             return Ok(());
         }
-        self.check_neighbors(old)?;
+        self.check_neighbors(old, new)?;
         let ServiceView { state, service, .. } = *self.view;
         // Otherwise the next proxy is waiting for this very stop.
         let has_arrived = running(state, service).any(|task| task.node == new.node);
@@ -91,13 +93,23 @@ impl<'v, 'a> Departures<'v, 'a> {
             |proxy: &&Task| proxy.is_running() && !(proxy.is_fallback && why == Replacement::Outdated);
         let mut proxies = self.proxies_beside(old).into_iter().filter(has_visitors);
         if has_arrived && proxies.any(|proxy| self.is_leaving(proxy)) {
-            return Err(Blocked::new(
-                WaitCause::Linked,
-                Prospect::Soon,
-                "waiting until its proxy has left the node",
-            ));
+            return Err(wait_for("its proxy has left the node"));
+        }
+        if has_arrived && old.moves_to.is_some() && self.may_proxy_return_from(new.node) {
+            return Err(wait_for("its proxy runs on the new node"));
         }
         Ok(())
+    }
+
+    /// True while a proxy that moves with its volume has not started on the node. If others have volumes too, their copy may take hours,
+    /// which is too long to run everything twice.
+    fn may_proxy_return_from(&mut self, node: NodeId) -> bool {
+        let state = self.view.state;
+        let has_volumes = |member: &&Member<'_>| !member.service.spec.local_volumes.is_empty();
+        let is_starting = |task: &Task| task.is_live() && task.node == node && !task.is_running();
+        let mut owners = self.members().iter().filter(has_volumes);
+        owners.clone().all(|owner| owner.is_proxy)
+            && owners.any(|proxy| state.tasks_of(&proxy.service.id).any(is_starting))
     }
 
     fn is_leaving(&mut self, other: &Task) -> bool {
@@ -113,7 +125,8 @@ impl<'v, 'a> Departures<'v, 'a> {
     }
 
     /// Fails while a replacement of a linked service is starting, or if a move that can be given up would take a site down.
-    fn check_neighbors(&mut self, old: &Task) -> Result<(), Blocked> {
+    fn check_neighbors(&mut self, old: &Task, new: &Task) -> Result<(), Blocked> {
+        self.check_sites(old, new)?;
         let is_proxy = self.is_proxy();
         let node = self.view.state.node(&old.node);
         let keeps_stuck_tasks = node.is_some_and(|node| node.is_drained() && node.keeps_stuck_tasks);
@@ -127,16 +140,41 @@ impl<'v, 'a> Departures<'v, 'a> {
         if neighbors.iter().any(|neighbor| cannot_leave(&neighbor)) {
             let reason =
                 "a linked service does not start on another node, so its group keeps running on this one";
-            return Err(Blocked::new(WaitCause::NoSuitableNode, Prospect::NoMatch, reason));
+            return Err(no_node(reason));
         }
         let is_any = |wanted: Progress| neighbors.iter().any(|(_, progress)| *progress == wanted);
         let is_postponed = has_proxy && is_any(Progress::Postponed);
         if is_postponed && old.moves_to.is_none() {
             let reason = "a linked service starts on the new node only later in this release; \
                           first deploy the new constraints of the proxy alone, and the others follow it";
-            return Err(Blocked::new(WaitCause::NoSuitableNode, Prospect::NoMatch, reason));
+            return Err(no_node(reason));
         }
         if is_postponed || is_any(Progress::Starting) { Err(wait_for_starts()) } else { Ok(()) }
+    }
+
+    /// Fails if placement rules would part a site from its proxy. Only a drain has to empty the node at that price.
+    fn check_sites(&mut self, old: &Task, new: &Task) -> Result<(), Blocked> {
+        let state = self.view.state;
+        let Some(own) = self.members().first().copied() else { return Ok(()) };
+        let Some(node) = state.node(&old.node).filter(|node| !node.is_drained()) else { return Ok(()) };
+        let is_pair = |other: &Member<'_>| {
+            (own.is_proxy && other.declares_site) || (own.declares_site && other.is_proxy)
+        };
+        let is_missing_there =
+            |other: &Member<'_>| running(state, other.service).all(|task| task.node != new.node);
+        let staying = self.neighbors(old).iter().filter(|(_, progress)| *progress == Progress::Stays);
+        let mut staying = staying.map(|(other, _)| other);
+        let Some(partner) = staying.clone().find(|other| is_pair(other) && is_missing_there(other)) else {
+            return Ok(());
+        };
+        // One with a volume keeps the others there.
+        let other = staying.find(|other| !other.service.spec.local_volumes.is_empty()).unwrap_or(partner);
+        let reason = format!(
+            "a site and its proxy need one node, and service \"{}\" cannot leave {}; first allow the services on both nodes, and \
+             move their volumes",
+            other.service.spec.name, node.hostname
+        );
+        Err(no_node(&reason))
     }
 
     fn members(&mut self) -> &[Member<'a>] {
@@ -167,9 +205,16 @@ impl<'v, 'a> Departures<'v, 'a> {
     }
 }
 
+fn wait_for(condition: &str) -> Blocked {
+    Blocked::new(WaitCause::Linked, Prospect::Soon, format!("waiting until {condition}"))
+}
+
 fn wait_for_starts() -> Blocked {
-    let reason = "waiting until its linked services have started on their new node";
-    Blocked::new(WaitCause::Linked, Prospect::Soon, reason)
+    wait_for("its linked services have started on their new node")
+}
+
+fn no_node(why: &str) -> Blocked {
+    Blocked::new(WaitCause::NoSuitableNode, Prospect::NoMatch, format!("no suitable node ({why})"))
 }
 
 fn members_of<'a>(view: &ServiceView<'a>) -> Vec<Member<'a>> {
@@ -177,7 +222,9 @@ fn members_of<'a>(view: &ServiceView<'a>) -> Vec<Member<'a>> {
     let mut members = Vec::new();
     for member in group.iter().flat_map(|group| &group.members) {
         let service = if members.is_empty() { Some(view.service) } else { member.replicated(view.state) };
-        members.extend(service.map(|service| Member { service, is_proxy: member.service.is_proxy() }));
+        let is_proxy = member.service.is_proxy();
+        let declares_site = !is_proxy && member.service.declares_site();
+        members.extend(service.map(|service| Member { service, is_proxy, declares_site }));
     }
     members
 }

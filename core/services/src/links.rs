@@ -3,6 +3,7 @@
 use crate::databases::{is_data_directory, is_database};
 use alloc::string::String;
 use core::fmt;
+use swarm_model::typed::yes_or_no;
 use swarm_model::{StoredSpec, stack_name};
 use swarm_spec::image::repository;
 use swarm_spec::{HostDirectory, SharedMounts, TaskTemplate, is_scratch, is_within};
@@ -60,6 +61,16 @@ impl<'s> Linkable<'s> {
         let has_web_port = self.spec.ports.iter().any(|port| matches!(port.published, Some(80 | 443)));
         self.mounts.finds_peers
             && (has_web_port || ["traefik", "proxy"].iter().any(|name| image.contains(name)))
+    }
+
+    /// True if its container tells Traefik, caddy-docker-proxy or nginx-proxy to serve it.
+    pub fn declares_site(&self) -> bool {
+        let container = TaskTemplate::parse(&self.spec.template).unwrap_or_default().container;
+        let is_rule =
+            |key: &String| (key.starts_with("traefik.") && key.ends_with(".rule")) || key == "caddy";
+        let is_enabled = container.labels.get("traefik.enable").and_then(|value| yes_or_no(value));
+        let has_host = container.env.iter().any(|variable| variable.starts_with("VIRTUAL_HOST="));
+        is_enabled.unwrap_or_else(|| container.labels.keys().any(is_rule)) || has_host
     }
 
     fn looks_for(&self, peer: &Self) -> bool {

@@ -1,12 +1,15 @@
 //! Says which linked services cannot be on one node, and how to fix that.
 
 use super::group::{Group, Member, has_files, linkable, needs_several_nodes};
+use super::ties::{Tie, firmest};
 use crate::obstacle::mismatch;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{Node, NodeId, NodeState, ServiceMode, StoredSpec, short_name, some_of, stack_name};
+use swarm_model::{
+    Node, NodeId, NodeState, REUNION_LEVEL, ServiceMode, StoredSpec, short_name, some_of, stack_name,
+};
 use swarm_services::Link;
 use swarm_state::State;
 
@@ -117,6 +120,12 @@ fn apart(group: &Group<'_>, places: &Places) -> Option<Split> {
 
 fn on_excluded_node(group: &Group<'_>, places: &Places, common: &[&Node]) -> Option<Split> {
     let node = places.keys().find(|id| common.iter().all(|node| node.id != **id))?;
+    let ties = group.members.iter().flat_map(|member| member.ties(group.state));
+    let is_loose = firmest(ties).get(node) <= Some(&Tie::Task);
+    // A proxy and its peers follow each other then.
+    if is_loose && group.proxies().next().is_some() && group.state.feature_level() >= REUNION_LEVEL {
+        return None;
+    }
     Some(Split {
         cause: format!(
             "some are on {}, which does not satisfy the constraints of the others",

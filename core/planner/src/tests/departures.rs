@@ -1,11 +1,12 @@
 //! Tests that visitors find every service behind a proxy while its group changes its node.
 
-use super::linked::{SOCKET, on, proxy, reserving, service, uploads};
+use super::linked::{SOCKET, on, proxy, reserving, service, service_with, uploads};
 use super::side_by_side::SAFE;
 use super::site_trials::on_network;
 use super::volume_moves::MOVE;
 use super::*;
 use alloc::collections::BTreeSet;
+use serde_json::json;
 
 /// The simulations of each case. They differ in the order of the plans, pulls, starts and exits.
 const SEEDS: u128 = 3;
@@ -279,12 +280,12 @@ fn followers_return_with_a_volume_that_turns_back() {
         let mut visits = Visits::new(specs, &[3], seed);
         visits.cluster.broken = ["web", "app"][owner];
         visits.cluster.begin_move(MOVE, 0, 3);
-        while visits.cluster.state.volume_move(&id(MOVE)).unwrap().return_reason.is_none() {
+        let is_copied_back = |record: &VolumeMove| record.to == id(0) && record.phase == MovePhase::Copying;
+        while !visits.cluster.state.active_moves().any(is_copied_back) {
             assert!(visits.cluster.now_ms < 2_000_000, "seed {seed}");
             visits.run(1);
         }
         visits.cluster.broken = "none";
-        visits.sites.retain(|_| owner == 1);
         visits.finish_move();
         assert_eq!(visits.finish(), ["h0"; 3], "seed {seed}");
     }
@@ -320,10 +321,46 @@ fn group_follows_members_that_an_update_takes_to_another_node() {
     for (seed, members) in (0..SEEDS).zip([&[1][..], &[2], &[1, 2, 3]].into_iter().cycle()) {
         let mut visits = Visits::new(shop(), &[2, 3], seed);
         for n in members.iter().copied() {
+            assert!(!visits.cluster.link_warning(&visits.pinned_to_h2(n)).contains("need one node"));
             visits.pin_to_h2(n);
         }
         assert_eq!(visits.finish(), ["h2"; 3], "{members:?}");
     }
+}
+
+#[test]
+fn placement_rules_part_no_site_from_its_proxy() {
+    let labels =
+        ("/TaskTemplate/ContainerSpec/Labels", json!({ "traefik.http.routers.app.rule": "Host(`a`)" }));
+    let site = |mounts: &[&str]| service_with("shop_app", mounts, core::slice::from_ref(&labels));
+    for (specs, leaving, phase) in [
+        ([proxy(&[SOCKET]), site(&["data:/data"])], 1, UpdatePhase::RolledBack),
+        ([proxy(&[SOCKET, "acme:/acme"]), site(&[])], 2, UpdatePhase::RolledBack),
+        ([proxy(&[SOCKET, "acme:/acme"]), stopping_first(site(&[]))], 2, UpdatePhase::Paused),
+    ] {
+        let mut visits = Visits::new(specs.clone(), &[2], 0);
+        assert!(visits.cluster.link_warning(&visits.pinned_to_h2(leaving)).contains("volume move"));
+        visits.pin_to_h2(leaving);
+        visits.run(STEPS * 2);
+        assert_eq!(visits.cluster.places(), ["h0"; 2]);
+        assert_eq!(visits.cluster.service(leaving).update.unwrap().phase, phase);
+
+        let mut visits = Visits::new(specs, &[2], 0);
+        visits.cluster.update(leaving, |spec| *spec = constrained(spec.clone(), "node.labels.zone==a"));
+        visits.cluster.settle();
+        visits.cluster.set_zone(0, "c");
+        assert!(visits.finish::<2>().iter().all(|hosts| hosts.contains("h0")));
+        assert!(visits.cluster.reasons(leaving).concat().contains("cannot leave h0"));
+        visits.cluster.set_zone(0, "a");
+        assert_eq!(visits.finish(), ["h0"; 2]);
+    }
+}
+
+#[test]
+fn peer_without_a_site_may_leave_its_proxy() {
+    let mut visits = Visits::new([proxy(&[SOCKET, "acme:/acme"]), service("shop_worker", &[])], &[], 0);
+    visits.pin_to_h2(2);
+    assert_eq!(visits.finish(), ["h0", "h2"]);
 }
 
 #[test]
