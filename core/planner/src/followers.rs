@@ -7,12 +7,12 @@ use crate::obstacle::{Prospect, mismatch};
 use crate::pace::has_been_tried;
 use crate::reunion::{Stray, strays};
 use crate::slots::ServiceView;
-use crate::task_result::{TaskResult, task_result};
+use crate::task_result::{GAVE_UP, TaskResult, task_result};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{DnsName, Node, NodeId, REUNION_LEVEL, Service, Task, TaskId, VolumeMove};
+use swarm_model::{DnsName, Node, NodeId, REUNION_LEVEL, Service, Task, TaskId, TaskState, VolumeMove};
 use swarm_state::State;
 
 /// The groups of the services that mount these volumes of the node. Below `REUNION_LEVEL`, the leader may move none of their tasks.
@@ -111,7 +111,7 @@ pub fn have_gone_ahead(state: &State, record: &VolumeMove, now_ms: u64) -> Resul
         for member in group.members.iter().filter(|member| member.service.spec.local_volumes.is_empty()) {
             let Some(service) = member.replicated(state) else { continue };
             let view = ServiceView::new(state, service, now_ms);
-            is_done &= is_stable_on(&view, record.to)?
+            is_done &= is_stable_on_target(&view, record)?
                 && is_ahead(&view, member.service.is_proxy(), record.from, &|task| following.contains(&task));
         }
     }
@@ -119,20 +119,22 @@ pub fn have_gone_ahead(state: &State, record: &VolumeMove, now_ms: u64) -> Resul
 }
 
 /// A task that has been stable does not count against the move if it fails while the volumes' users are down.
-fn is_stable_on(view: &ServiceView<'_>, node: NodeId) -> Result<bool, String> {
+fn is_stable_on_target(view: &ServiceView<'_>, record: &VolumeMove) -> Result<bool, String> {
     let ServiceView { state, service, now_ms, .. } = *view;
+    let failed = |why: &str| Err(cannot_follow(state, service, record.to, why));
+    let tasks = state.tasks_of(&service.id).filter(|task| task.wanted && task.node == record.to);
     let mut is_stable = true;
-    for task in
-        state.tasks_of(&service.id).filter(|task| task.is_live() && task.node == node && !task.was_good)
-    {
+    for task in tasks.filter(|task| !task.was_good) {
         match task_result(service, task, MANY_FAILURES, now_ms) {
+            _ if task.status.state == TaskState::Failed && task.revision > record.revision => {
+                return failed(GAVE_UP);
+            }
+            _ if !task.is_live() => {}
             TaskResult::Stable => {}
             TaskResult::Starting | TaskResult::Failing(_) => {
                 is_stable &= task.is_held && state.rivals_of(task).any(Task::is_running)
             }
-            TaskResult::Failed(why) | TaskResult::LacksData(why) => {
-                return Err(cannot_follow(state, service, node, &why));
-            }
+            TaskResult::Failed(why) | TaskResult::LacksData(why) => return failed(&why),
         }
     }
     Ok(is_stable)

@@ -274,6 +274,25 @@ fn follower_that_fails_aborts_the_move_before_the_volume_stops() {
 }
 
 #[test]
+fn follower_that_gives_up_after_it_has_stopped_first_aborts_the_move() {
+    let [[web, app, api], ..] = shops_with_data();
+    let mut visits = Visits::new([web, app, stopping_first(api)], &[2], 0);
+    visits.cluster.begin_move(MOVE, 0, 3);
+    let is_released = |task: &Task| task.node == id(3) && !task.is_held;
+    while !visits.cluster.live(3).iter().any(is_released) {
+        assert!(visits.cluster.now_ms < 2_000_000);
+        visits.run(1);
+    }
+    visits.cluster.report(visits.cluster.live(3)[0].id, TaskState::Failed);
+    visits.cluster.drive_move();
+    let phase = &visits.cluster.state.volume_move(&id(MOVE)).unwrap().phase;
+    assert!(
+        matches!(phase, MovePhase::Aborted(reason) if reason.contains("no further attempt")),
+        "{phase:?}"
+    );
+}
+
+#[test]
 fn followers_return_with_a_volume_that_turns_back() {
     for (seed, specs) in (0..SEEDS).zip(shops_with_data().into_iter().cycle()) {
         let owner = specs.iter().rposition(|spec| !spec.local_volumes.is_empty()).unwrap();
@@ -357,10 +376,23 @@ fn placement_rules_part_no_site_from_its_proxy() {
 }
 
 #[test]
-fn peer_without_a_site_may_leave_its_proxy() {
-    let mut visits = Visits::new([proxy(&[SOCKET, "acme:/acme"]), service("shop_worker", &[])], &[], 0);
-    visits.pin_to_h2(2);
-    assert_eq!(visits.finish(), ["h0", "h2"]);
+fn only_a_peer_without_a_site_may_leave_its_proxy() {
+    for (field, value, expected) in [
+        ("Labels", json!({}), "h2"),
+        ("Labels", json!({ "traefik.enable": "false", "traefik.http.routers.a.rule": "Host(`a`)" }), "h2"),
+        ("Labels", json!({ "traefik.enable": "true" }), "h0"),
+        ("Labels", json!({ "caddy": "a.test" }), "h0"),
+        ("Env", json!(["VIRTUAL_HOST=a.test"]), "h0"),
+    ] {
+        let peer = service_with(
+            "shop_app",
+            &[],
+            &[(&format!("/TaskTemplate/ContainerSpec/{field}"), value.clone())],
+        );
+        let mut visits = Visits::new([proxy(&[SOCKET, "acme:/acme"]), peer], &[], 0);
+        visits.pin_to_h2(2);
+        assert_eq!(visits.finish(), ["h0", expected], "{value}");
+    }
 }
 
 #[test]
