@@ -66,11 +66,10 @@ impl<'s> Linkable<'s> {
     /// True if its container tells Traefik, caddy-docker-proxy or nginx-proxy to serve it.
     pub fn declares_site(&self) -> bool {
         let container = TaskTemplate::parse(&self.spec.template).unwrap_or_default().container;
-        let is_rule =
-            |key: &String| (key.starts_with("traefik.") && key.ends_with(".rule")) || key == "caddy";
+        let is_for_proxy = |key: &String| key.starts_with("traefik.") || key.starts_with("caddy");
         let is_enabled = container.labels.get("traefik.enable").and_then(|value| yes_or_no(value));
         let has_host = container.env.iter().any(|variable| variable.starts_with("VIRTUAL_HOST="));
-        is_enabled.unwrap_or_else(|| container.labels.keys().any(is_rule)) || has_host
+        is_enabled.unwrap_or_else(|| container.labels.keys().any(is_for_proxy)) || has_host
     }
 
     fn looks_for(&self, peer: &Self) -> bool {

@@ -122,8 +122,13 @@ fn on_excluded_node(group: &Group<'_>, places: &Places, common: &[&Node]) -> Opt
     let node = places.keys().find(|id| common.iter().all(|node| node.id != **id))?;
     let ties = group.members.iter().flat_map(|member| member.ties(group.state));
     let is_loose = firmest(ties).get(node) <= Some(&Tie::Task);
+    let has_room = || common.iter().any(|node| group.fits_beside_others(node));
     // A proxy and its peers follow each other then.
-    if is_loose && group.proxies().next().is_some() && group.state.feature_level() >= REUNION_LEVEL {
+    if is_loose
+        && has_room()
+        && group.proxies().next().is_some()
+        && group.state.feature_level() >= REUNION_LEVEL
+    {
         return None;
     }
     Some(Split {

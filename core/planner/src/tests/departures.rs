@@ -348,6 +348,14 @@ fn group_follows_members_that_an_update_takes_to_another_node() {
 }
 
 #[test]
+fn deploy_warns_if_the_new_node_has_no_room_for_the_peers() {
+    let [web, app, _] = shop();
+    let cluster =
+        Cluster::with_services([web.clone(), reserving(2, app), reserving(7, on("h2", replicated(1)))]);
+    assert!(cluster.link_warning(&on("h2", web)).contains("need one node"));
+}
+
+#[test]
 fn placement_rules_part_no_site_from_its_proxy() {
     let labels =
         ("/TaskTemplate/ContainerSpec/Labels", json!({ "traefik.http.routers.app.rule": "Host(`a`)" }));
@@ -381,7 +389,9 @@ fn only_a_peer_without_a_site_may_leave_its_proxy() {
         ("Labels", json!({}), "h2"),
         ("Labels", json!({ "traefik.enable": "false", "traefik.http.routers.a.rule": "Host(`a`)" }), "h2"),
         ("Labels", json!({ "traefik.enable": "true" }), "h0"),
+        ("Labels", json!({ "traefik.http.services.a.loadbalancer.server.port": "80" }), "h0"),
         ("Labels", json!({ "caddy": "a.test" }), "h0"),
+        ("Labels", json!({ "caddy_0": "a.test" }), "h0"),
         ("Env", json!(["VIRTUAL_HOST=a.test"]), "h0"),
     ] {
         let peer = service_with(
