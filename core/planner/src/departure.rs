@@ -16,7 +16,8 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::vec::Vec;
 use core::cell::LazyCell;
-use swarm_model::{NodeId, Service, ServiceId, Task, TaskId};
+use swarm_model::{NodeId, Service, ServiceId, StoredSpec, Task, TaskId};
+use swarm_services::declares_site;
 
 /// How far a service has come in leaving a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,8 +38,15 @@ enum Progress {
 #[derive(Clone, Copy)]
 struct Member<'a> {
     service: &'a Service,
+    /// As the open release is going to leave it.
+    spec: &'a StoredSpec,
     is_proxy: bool,
-    declares_site: bool,
+}
+
+impl Member<'_> {
+    fn serves(&self, other: &Self) -> bool {
+        self.is_proxy && !other.is_proxy && declares_site(other.spec)
+    }
 }
 
 /// The other members that run on one node.
@@ -157,11 +165,9 @@ impl<'v, 'a> Departures<'v, 'a> {
         let state = self.view.state;
         let Some(own) = self.members().first().copied() else { return Ok(()) };
         let Some(node) = state.node(&old.node).filter(|node| !node.is_drained()) else { return Ok(()) };
-        let is_pair = |other: &Member<'_>| {
-            (own.is_proxy && other.declares_site) || (own.declares_site && other.is_proxy)
-        };
+        let is_pair = |other: &Member<'a>| own.serves(other) || other.serves(&own);
         let is_missing_there =
-            |other: &Member<'_>| running(state, other.service).all(|task| task.node != new.node);
+            |other: &Member<'a>| running(state, other.service).all(|task| task.node != new.node);
         let staying = self.neighbors(old).iter().filter(|(_, progress)| *progress == Progress::Stays);
         let mut staying = staying.map(|(other, _)| other);
         let Some(partner) = staying.clone().find(|other| is_pair(other) && is_missing_there(other)) else {
@@ -222,9 +228,8 @@ fn members_of<'a>(view: &ServiceView<'a>) -> Vec<Member<'a>> {
     let mut members = Vec::new();
     for member in group.iter().flat_map(|group| &group.members) {
         let service = if members.is_empty() { Some(view.service) } else { member.replicated(view.state) };
-        let is_proxy = member.service.is_proxy();
-        let declares_site = !is_proxy && member.service.declares_site();
-        members.extend(service.map(|service| Member { service, is_proxy, declares_site }));
+        let spec = member.service.spec;
+        members.extend(service.map(|service| Member { service, spec, is_proxy: member.service.is_proxy() }));
     }
     members
 }

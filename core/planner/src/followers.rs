@@ -122,14 +122,14 @@ pub fn have_gone_ahead(state: &State, record: &VolumeMove, now_ms: u64) -> Resul
 fn is_stable_on_target(view: &ServiceView<'_>, record: &VolumeMove) -> Result<bool, String> {
     let ServiceView { state, service, now_ms, .. } = *view;
     let failed = |why: &str| Err(cannot_follow(state, service, record.to, why));
-    let tasks = state.tasks_of(&service.id).filter(|task| task.wanted && task.node == record.to);
+    let is_unproven = |task: &&Task| task.wanted && task.node == record.to && !task.was_good;
+    let tasks = || state.tasks_of(&service.id).filter(is_unproven);
+    if tasks().any(|task| task.status.state == TaskState::Failed && task.revision > record.revision) {
+        return failed(GAVE_UP);
+    }
     let mut is_stable = true;
-    for task in tasks.filter(|task| !task.was_good) {
+    for task in tasks().filter(|task| task.is_live()) {
         match task_result(service, task, MANY_FAILURES, now_ms) {
-            _ if task.status.state == TaskState::Failed && task.revision > record.revision => {
-                return failed(GAVE_UP);
-            }
-            _ if !task.is_live() => {}
             TaskResult::Stable => {}
             TaskResult::Starting | TaskResult::Failing(_) => {
                 is_stable &= task.is_held && state.rivals_of(task).any(Task::is_running)

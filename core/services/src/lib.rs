@@ -85,7 +85,7 @@ pub use expand::{ExpandError, Position};
 pub use file_access::{FileAccess, FileOwnerError, IdMap};
 pub use first_check::{CheckCommand, FirstCheck};
 pub use health::{Health, HealthFacts};
-pub use links::{Link, Linkable};
+pub use links::{Link, Linkable, declares_site};
 pub use local_data::{Fingerprints, LocalData, LocalFiles};
 pub use local_image::{
     CompletedPull, ForcedUpdate, ImageUse, LoadedImages, LocalImage, PulledImages, engine_image_name,

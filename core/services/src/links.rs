@@ -63,15 +63,6 @@ impl<'s> Linkable<'s> {
             && (has_web_port || ["traefik", "proxy"].iter().any(|name| image.contains(name)))
     }
 
-    /// True if its container tells Traefik, caddy-docker-proxy or nginx-proxy to serve it.
-    pub fn declares_site(&self) -> bool {
-        let container = TaskTemplate::parse(&self.spec.template).unwrap_or_default().container;
-        let is_for_proxy = |key: &String| key.starts_with("traefik.") || key.starts_with("caddy");
-        let is_enabled = container.labels.get("traefik.enable").and_then(|value| yes_or_no(value));
-        let has_host = container.env.iter().any(|variable| variable.starts_with("VIRTUAL_HOST="));
-        is_enabled.unwrap_or_else(|| container.labels.keys().any(is_for_proxy)) || has_host
-    }
-
     fn looks_for(&self, peer: &Self) -> bool {
         let is_in_stack = self.stack().is_some() && self.stack() == peer.stack();
         self.mounts.finds_peers && is_in_stack && (!self.is_proxy() || peer.may_have_visitors())
@@ -113,6 +104,15 @@ impl<'s> Linkable<'s> {
             self.stack() != other.stack() && own == theirs && repository(&a.image) == repository(&b.image);
         own.is_writable && theirs.is_writable && (are_databases || is_copy)
     }
+}
+
+/// True if the service's container tells Traefik, caddy-docker-proxy or nginx-proxy to serve it.
+pub fn declares_site(spec: &StoredSpec) -> bool {
+    let container = TaskTemplate::parse(&spec.template).unwrap_or_default().container;
+    let is_for_proxy = |key: &String| key.starts_with("traefik.") || key.starts_with("caddy");
+    let is_enabled = container.labels.get("traefik.enable").and_then(|value| yes_or_no(value));
+    let has_host = container.env.iter().any(|variable| variable.starts_with("VIRTUAL_HOST="));
+    is_enabled.unwrap_or_else(|| container.labels.keys().any(is_for_proxy)) || has_host
 }
 
 /// Both put their own logs or caches there. A service that mounts them read-only does need the other's.
