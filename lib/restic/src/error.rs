@@ -10,6 +10,9 @@ pub enum ResticError {
     Locked,
     #[error("{0}")]
     Invalid(String),
+    /// Data is missing or corrupt, so another attempt does not help.
+    #[error("{0}")]
+    Damaged(String),
     #[error("restic: {0}")]
     Failed(String),
 }
@@ -22,6 +25,7 @@ impl From<ResticError> for tonic::Status {
             ResticError::NotInstalled | ResticError::WrongPassword => {
                 Self::failed_precondition(error.to_string())
             }
+            ResticError::Damaged(reason) => Self::data_loss(reason),
             ResticError::Invalid(reason) => Self::invalid_argument(reason),
         }
     }

@@ -1,14 +1,19 @@
-//! Reads the output of a running restic, and ends one that hangs.
+//! Reads the output of a running restic, and ends one that hangs or retries in vain.
 
 use crate::error::ResticError;
+use crate::messages::message_in;
+use crate::report::{Report, Verdict};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use std::collections::VecDeque;
-use std::time::Duration;
+use std::ops::ControlFlow;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+use std::time::{Duration, Instant};
 use swarm_model::Repository;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::process::Child;
 use tokio::runtime::Handle;
+use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 /// A transfer that reads and writes fewer bytes in this time hangs. Progress reports and retries stay below that.
@@ -19,8 +24,7 @@ const INTERRUPT_DEADLINE: Duration = Duration::from_secs(10);
 /// The list of snapshots is one line.
 const MAX_OUTPUT_LINE_BYTES: u64 = 64 << 20;
 const MAX_ERROR_LINE_BYTES: u64 = 2_000;
-const KEPT_ERROR_LINES: usize = 100;
-const SHOWN_ERROR_LINES: usize = 3;
+const QUEUED_LINES: usize = 16;
 
 #[derive(Debug, Clone, Copy)]
 pub enum Limit {
@@ -29,10 +33,24 @@ pub enum Limit {
     Idle,
 }
 
+/// Sees each line of both outputs, and may end the run.
+pub trait Reader: Send {
+    fn read(&mut self, line: &str) -> ControlFlow<()>;
+}
+
+impl Reader for () {
+    fn read(&mut self, _: &str) -> ControlFlow<()> {
+        ControlFlow::Continue(())
+    }
+}
+
 pub struct Finished {
     /// The last line of the output that is JSON, and no progress report.
     pub last_json: String,
     pub error: Option<ResticError>,
+    /// It was ended by its reader, or because a file seems lost.
+    pub is_cut_short: bool,
+    pub report: Report,
 }
 
 impl Finished {
@@ -41,96 +59,165 @@ impl Finished {
     }
 }
 
+pub struct Watch<'a> {
+    pub repository: &'a Repository,
+    pub limit: Limit,
+    /// How long one request to the storage may be retried. `None` leaves that to restic.
+    pub patience: Option<Duration>,
+    pub reader: &'a mut dyn Reader,
+}
+
+enum Line {
+    Output(String),
+    Error(String),
+}
+
+enum Ending {
+    Exited(Option<ExitStatus>),
+    EndedByReader,
+    Judged(Verdict),
+    Expired,
+}
+
 /// Interrupts restic when it is dropped.
 struct Running(Option<Child>);
 
+impl Running {
+    /// The future ends once restic has removed its lock, and kills it if that takes too long.
+    fn interrupt(&mut self) -> Option<impl Future<Output: Send> + Send + use<>> {
+        let child = self.0.take()?;
+        let _ = kill(Pid::from_raw(child.id()?.cast_signed()), Signal::SIGINT);
+        Some(timeout(INTERRUPT_DEADLINE, child.wait_with_output()))
+    }
+}
+
 impl Drop for Running {
     fn drop(&mut self) {
-        if let Some(child) = self.0.take()
-            && let Some(pid) = child.id()
-            && let Ok(runtime) = Handle::try_current()
+        if let Ok(runtime) = Handle::try_current()
+            && let Some(exit) = self.interrupt()
         {
-            let _ = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGINT);
-            runtime.spawn(timeout(INTERRUPT_DEADLINE, child.wait_with_output()));
+            runtime.spawn(exit);
         }
     }
 }
 
-/// `Err` means that restic has not finished.
-pub async fn watch(child: Child, limit: Limit, repository: &Repository) -> Result<Finished, ResticError> {
-    let pid = child.id().unwrap_or_default();
-    let mut running = Running(None);
-    let child = running.0.insert(child);
-    let mut errors = VecDeque::new();
-    let ended = tokio::select! {
-        ended = read_until_exit(child, &mut errors) => Some(ended),
-        () = expiry(limit, pid) => None,
-    };
-    let errors: Vec<String> = errors.iter().map(|line| repository.redact(line)).collect();
-    let Some((last_json, is_success)) = ended else {
-        let last = errors.last().map(|line| format!(": {line}")).unwrap_or_default();
-        return Err(ResticError::Failed(format!("{} is not responding{last}", repository.shown())));
-    };
-    Ok(Finished { last_json, error: (!is_success).then(|| classify(&errors)) })
-}
+impl Watch<'_> {
+    /// `Err` means that restic has not finished, and that its output proves nothing.
+    pub async fn until_exit(mut self, child: Child) -> Result<Finished, ResticError> {
+        let expired = expiry(self.limit, child.id().unwrap_or_default());
+        let mut running = Running(None);
+        let child = running.0.insert(child);
+        let mut finished = Finished {
+            last_json: String::new(),
+            error: None,
+            is_cut_short: false,
+            report: Report::default(),
+        };
+        let ending = tokio::select! {
+            ending = self.follow(child, &mut finished) => ending,
+            () = expired => Ending::Expired,
+        };
+        // The next run would find its lock.
+        if let Some(exit) = running.interrupt() {
+            let _ = tokio::spawn(exit).await;
+        }
+        self.conclude(&ending, finished)
+    }
 
-async fn read_until_exit(child: &mut Child, errors: &mut VecDeque<String>) -> (String, bool) {
-    let (last_json, ()) =
-        tokio::join!(read_output(child.stdout.as_mut()), read_errors(child.stderr.as_mut(), errors));
-    (last_json, child.wait().await.is_ok_and(|status| status.success()))
-}
+    async fn follow(&mut self, child: &mut Child, finished: &mut Finished) -> Ending {
+        let (sender, lines) = mpsc::channel(QUEUED_LINES);
+        let output = forward(child.stdout.as_mut(), MAX_OUTPUT_LINE_BYTES, Line::Output, sender.clone());
+        let errors = forward(child.stderr.as_mut(), MAX_ERROR_LINE_BYTES, Line::Error, sender);
+        let (early, (), ()) = tokio::join!(self.read_lines(lines, finished), output, errors);
+        match early {
+            Some(ending) => ending,
+            None => Ending::Exited(child.wait().await.ok()),
+        }
+    }
 
-async fn read_output(pipe: Option<impl AsyncRead + Unpin>) -> String {
-    let mut last = String::new();
-    let Some(mut pipe) = pipe.map(BufReader::new) else { return last };
-    while let Some(line) = next_line(&mut pipe, MAX_OUTPUT_LINE_BYTES).await {
+    async fn read_lines(
+        &mut self,
+        mut lines: mpsc::Receiver<Line>,
+        finished: &mut Finished,
+    ) -> Option<Ending> {
+        loop {
+            let ending = match lines.recv().await? {
+                Line::Output(line) => self.read_output(line, finished),
+                Line::Error(line) => self.read_error(&line, &mut finished.report),
+            };
+            if ending.is_some() {
+                return ending;
+            }
+        }
+    }
+
+    fn read_output(&mut self, line: String, finished: &mut Finished) -> Option<Ending> {
+        let flow = self.reader.read(&line);
         if line.starts_with(['{', '[']) && !line.starts_with(r#"{"message_type":"status""#) {
-            last = line;
+            finished.last_json = line;
+        }
+        flow.is_break().then_some(Ending::EndedByReader)
+    }
+
+    fn read_error(&mut self, line: &str, report: &mut Report) -> Option<Ending> {
+        let message = self.repository.redact(&message_in(line)?);
+        let verdict = report.add(&message, Instant::now(), self.patience.unwrap_or(Duration::MAX));
+        if self.reader.read(&message).is_break() {
+            return Some(Ending::EndedByReader);
+        }
+        self.patience.and(verdict).map(Ending::Judged)
+    }
+
+    fn conclude(&self, ending: &Ending, finished: Finished) -> Result<Finished, ResticError> {
+        let shown = self.repository.shown();
+        let trouble = finished.report.last_trouble().map(|line| format!(": {line}")).unwrap_or_default();
+        let failed = |text: String| Err(ResticError::Failed(text));
+        match ending {
+            Ending::Exited(Some(status)) if status.success() => Ok(finished),
+            Ending::Exited(Some(status)) if status.signal().is_some() => {
+                failed("it was killed, perhaps for lack of memory".into())
+            }
+            Ending::Exited(_) => Ok(Finished { error: Some(finished.report.error()), ..finished }),
+            Ending::EndedByReader | Ending::Judged(Verdict::FileLost) => {
+                Ok(Finished { error: Some(finished.report.error()), is_cut_short: true, ..finished })
+            }
+            Ending::Judged(Verdict::StorageFails) => failed(format!("{shown} keeps failing{trouble}")),
+            Ending::Expired => failed(format!("{shown} is not responding{trouble}")),
         }
     }
-    last
 }
 
-async fn read_errors(pipe: Option<impl AsyncRead + Unpin>, errors: &mut VecDeque<String>) {
+async fn forward(
+    pipe: Option<impl AsyncRead + Unpin>,
+    max_bytes: u64,
+    label: fn(String) -> Line,
+    lines: mpsc::Sender<Line>,
+) {
     let Some(mut pipe) = pipe.map(BufReader::new) else { return };
-    while let Some(line) = next_line(&mut pipe, MAX_ERROR_LINE_BYTES).await {
-        errors.extend(message_in(&line));
-        errors.drain(..errors.len().saturating_sub(KEPT_ERROR_LINES));
+    loop {
+        let line = tokio::select! {
+            line = next_line(&mut pipe, max_bytes) => line,
+            () = lines.closed() => None,
+        };
+        let Some(line) = line else { return };
+        let _ = lines.send(label(line)).await;
     }
 }
 
+/// Skips the end of a longer line, which would pass for another message.
 async fn next_line(pipe: &mut BufReader<impl AsyncRead + Unpin>, max_bytes: u64) -> Option<String> {
-    let mut line = Vec::new();
-    pipe.take(max_bytes).read_until(b'\n', &mut line).await.ok().filter(|length| *length > 0)?;
+    let line = next_piece(pipe, max_bytes).await?;
+    let mut is_complete = line.ends_with(b"\n");
+    while !is_complete {
+        is_complete = next_piece(pipe, max_bytes).await.is_none_or(|rest| rest.ends_with(b"\n"));
+    }
     Some(String::from_utf8_lossy(&line).trim().to_owned())
 }
 
-/// Newer versions report errors as JSON. Older ones print stack traces, whose lines have no spaces.
-fn message_in(line: &str) -> Option<String> {
-    let json: serde_json::Value = serde_json::from_str(line).unwrap_or_default();
-    let mut messages =
-        ["/message", "/error/message"].into_iter().filter_map(|path| json.pointer(path)?.as_str());
-    let message = messages.next().unwrap_or(line).lines().next()?.trim_start_matches("Fatal: ");
-    (message.contains(' ') && !message.starts_with("Is there a repository")).then(|| message.to_owned())
-}
-
-/// restic has exit codes for these cases only since 0.17.
-fn classify(errors: &[String]) -> ResticError {
-    let says = |text: &str| errors.iter().any(|line| line.contains(text));
-    if says("repository is already locked") {
-        return ResticError::Locked;
-    }
-    if says("wrong password") {
-        return ResticError::WrongPassword;
-    }
-    let mut causes: Vec<&str> =
-        errors.iter().map(String::as_str).filter(|line| !line.contains(", retrying after")).collect();
-    causes.drain(..causes.len().saturating_sub(SHOWN_ERROR_LINES));
-    ResticError::Failed(if causes.is_empty() {
-        "it was killed, perhaps for lack of memory".into()
-    } else {
-        causes.join(", ")
-    })
+async fn next_piece(pipe: &mut BufReader<impl AsyncRead + Unpin>, max_bytes: u64) -> Option<Vec<u8>> {
+    let mut piece = Vec::new();
+    pipe.take(max_bytes).read_until(b'\n', &mut piece).await.ok().filter(|length| *length > 0)?;
+    Some(piece)
 }
 
 async fn expiry(limit: Limit, pid: u32) {
@@ -152,15 +239,4 @@ fn transferred_bytes(pid: u32) -> Option<u64> {
     let values =
         counters.lines().filter_map(|line| line.strip_prefix("rchar: ").or(line.strip_prefix("wchar: ")));
     values.map(|value| value.parse::<u64>().ok()).sum()
-}
-
-#[cfg(test)]
-#[test]
-fn errors_of_old_and_new_versions_give_the_same_cause() {
-    let cause = |output: &str| classify(&output.lines().filter_map(message_in).collect::<Vec<_>>());
-    let old = "Fatal: no config\nIs there a repository at the following location?\n/srv\nmain.main\n";
-    let new =
-        r#"{"message_type":"exit_error","code":10,"message":"Fatal: no config\nIs there a repository"}"#;
-    assert_eq!(cause(old), ResticError::Failed("no config".into()));
-    assert_eq!(cause(new), cause(old));
 }
