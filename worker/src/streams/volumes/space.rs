@@ -43,14 +43,24 @@ impl Space {
 
     /// Also leaves a twentieth of the disk, within limits, to the running tasks and to restic's own files. Blocks.
     pub(super) fn check_fits_with_headroom(&self, bytes: u64) -> io::Result<()> {
+        self.check_would_fit_with_headroom(bytes, 0)
+    }
+
+    /// As if `freed_bytes` had been deleted. Blocks.
+    pub(super) fn check_would_fit_with_headroom(&self, bytes: u64, freed_bytes: u64) -> io::Result<()> {
         let system = fstatvfs(&self.directory)?;
         let headroom = (system.f_blocks.saturating_mul(system.f_frsize) / 20).clamp(128 * MIB, 2048 * MIB);
-        self.check_fits(bytes.saturating_add(headroom))
+        self.check_would_fit(bytes.saturating_add(headroom), freed_bytes)
     }
 
     /// Fails unless `bytes` fit besides the reserve. Blocks.
     pub(super) fn check_fits(&self, bytes: u64) -> io::Result<()> {
+        self.check_would_fit(bytes, 0)
+    }
+
+    fn check_would_fit(&self, bytes: u64, freed_bytes: u64) -> io::Result<()> {
         let Some(available) = self.available_bytes()? else { return Ok(()) };
+        let available = available.saturating_add(freed_bytes);
         if available >= bytes.saturating_add(self.reserve_bytes) {
             return Ok(());
         }

@@ -1,6 +1,7 @@
 //! Fills volumes from a backup. The files that they had end up in volumes of their own.
 
 use super::BackupCall;
+use super::mirrors::{Mirrors, with_kept_volumes};
 use crate::cluster::task_board::VolumeLock;
 use crate::service_tasks::note_replaced_volume;
 use crate::streams::engine::engine_status;
@@ -13,7 +14,7 @@ use futures::future::try_join_all;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_archive::{TreeVersion, translate_owners};
+use swarm_archive::{Tally, TreeVersion, translate_owners};
 use swarm_model::{Backup, Labels, STACK_LABEL, SavedVolume, rfc3339};
 use swarm_proto::stream::{Stream, broken};
 use swarm_proto::{required, v1};
@@ -23,6 +24,18 @@ use tonic::Status;
 const SPACE_POLL: Duration = Duration::from_millis(100);
 /// Leaves room for the suffix of a kept volume.
 const MAX_STEM_CHARS: usize = 200;
+const KEPT_INFIX: &str = "-before-";
+/// As in `20270101-174152`.
+const KEPT_TIME_CHARS: usize = 15;
+
+/// The disk space that a download takes.
+#[derive(Clone, Copy)]
+struct Need {
+    bytes: u64,
+    zeros: Zeros,
+    /// A newer restic would take less.
+    fills_holes: bool,
+}
 
 /// The verified files for one volume.
 struct Incoming<'a> {
@@ -49,12 +62,20 @@ pub(super) async fn serve(
     let space = Arc::new(Space::of(first, &staging.directory.data, call.reserve_bytes).await?);
     let bytes = wanted.iter().map(|(_, saved)| saved.bytes).fold(0, u64::saturating_add);
     let hole_bytes = wanted.iter().map(|(_, saved)| saved.hole_bytes).fold(0, u64::saturating_add);
-    let zeros = fit_files(first, space.clone(), restic, bytes, hole_bytes).await?;
+    let need = Need::of(restic, bytes, hole_bytes).await?;
+    // Holding their lock keeps the next backup from taking the room again.
+    let mut mirrors = None;
+    if check_room(first, space.clone(), need.bytes).await.is_err() {
+        check_room_without_mirrors(call, first, staging.clone(), need).await?;
+        let restored: Vec<&str> = wanted.iter().map(|(volume, _)| volume.name).collect();
+        mirrors.insert(Mirrors::lock(call).await?).make_room(first, &restored, need.bytes).await?;
+    }
     let names: Vec<&str> = wanted.iter().map(|(_, saved)| saved.name.as_str()).collect();
     tokio::select! {
-        fetched = restic.fetch(&backup.id, &names, &staging.directory.data, zeros) => fetched?,
+        fetched = restic.fetch(&backup.id, &names, &staging.directory.data, need.zeros) => fetched?,
         full = watch_space(first, space) => full?,
     }
+    drop(mirrors);
     let incoming =
         try_join_all(wanted.iter().map(|(volume, saved)| verify(*volume, saved, staging.clone()))).await?;
     stream.tx.message(&v1::Proceed {}).await?;
@@ -71,30 +92,48 @@ pub(super) async fn check(
     restic.check_readable().await?;
     let volume = call.volume(&request.name)?;
     let staging = Staging::create(volume).await?;
-    let space = Space::of(volume, &staging.directory.data, call.reserve_bytes).await?;
-    fit_files(volume, Arc::new(space), restic, request.bytes, request.hole_bytes).await.map(drop)
+    let need = Need::of(restic, request.bytes, request.hole_bytes).await?;
+    check_room_without_mirrors(call, volume, staging, need).await
 }
 
-/// Fails unless the files fit. Volumes that had no holes get none, because databases reserve space by writing zeros.
-async fn fit_files(
+impl Need {
+    /// Volumes that had no holes get none, because databases reserve space by writing zeros.
+    async fn of(restic: &Restic, bytes: u64, hole_bytes: u64) -> Result<Self, Status> {
+        if hole_bytes > 0 && restic.can_make_holes().await? {
+            return Ok(Self {
+                bytes: bytes.saturating_sub(hole_bytes),
+                zeros: Zeros::AsHoles,
+                fills_holes: false,
+            });
+        }
+        Ok(Self { bytes, zeros: Zeros::Written, fills_holes: hole_bytes > 0 })
+    }
+}
+
+/// Fails unless the files fit once the node's mirrors are gone. Deletes nothing.
+async fn check_room_without_mirrors(
+    call: BackupCall<'_>,
     volume: LocalVolume<'_>,
-    space: Arc<Space>,
-    restic: &Restic,
-    bytes: u64,
-    hole_bytes: u64,
-) -> Result<Zeros, Status> {
-    check_room(volume, space.clone(), bytes.saturating_sub(hole_bytes)).await?;
-    if hole_bytes == 0 {
-        return Ok(Zeros::Written);
+    staging: Arc<Staging>,
+    need: Need,
+) -> Result<(), Status> {
+    let space = Arc::new(Space::of(volume, &staging.directory.data, call.reserve_bytes).await?);
+    if check_room(volume, space.clone(), need.bytes).await.is_ok() {
+        return Ok(());
     }
-    if restic.can_make_holes().await? {
-        return Ok(Zeros::AsHoles);
+    let freed_bytes = Mirrors::allocated_bytes(call).await?;
+    let check = move || space.check_would_fit_with_headroom(need.bytes, freed_bytes);
+    volume.blocking("restore", move || check().map_err(|full| with_help(full, &staging, need))).await
+}
+
+fn with_help(full: io::Error, staging: &Staging, need: Need) -> io::Error {
+    let full = with_kept_volumes(full, &staging.directory.data);
+    if !need.fills_holes {
+        return full;
     }
-    let help = "its restic fills the holes of sparse files; install restic 0.15 or later";
-    check_room(volume, space, bytes)
-        .await
-        .map_err(|e| Status::new(e.code(), format!("{}; {help}", e.message())))?;
-    Ok(Zeros::Written)
+    io::Error::other(format!(
+        "{full}; its restic fills the holes of sparse files; install restic 0.15 or later"
+    ))
 }
 
 async fn check_room(volume: LocalVolume<'_>, space: Arc<Space>, bytes: u64) -> Result<(), Status> {
@@ -116,28 +155,29 @@ async fn verify<'a>(
 ) -> Result<Incoming<'a>, Status> {
     let owners = volume.owners().await?;
     let labels = saved.stack.iter().map(|stack| (STACK_LABEL.to_owned(), stack.to_string())).collect();
-    let saved = saved.clone();
-    let (files, version) =
-        volume.blocking("restore", move || finish_files(&staging, &saved, &owners)).await?;
+    let name = saved.name.clone();
+    let (files, tally, version) =
+        volume.blocking("restore", move || finish_files(&staging, &name, &owners)).await?;
+    if (tally.entries, tally.bytes) != (saved.entries, saved.bytes) {
+        return Err(Status::data_loss(format!(
+            "cannot restore {volume}: the backup is incomplete, with {} of {} files and {} of {} bytes; choose another with \
+             `swarmctl volume restore --at ID`",
+            tally.entries, saved.entries, tally.bytes, saved.bytes
+        )));
+    }
     Ok(Incoming { volume, files: Arc::new(files), version, labels })
 }
 
 fn finish_files(
     staging: &Staging,
-    saved: &SavedVolume,
+    name: &str,
     owners: &Owners,
-) -> io::Result<(VolumeDirectory, TreeVersion)> {
-    let files = staging.directory.below(FETCHED)?.below(&saved.name)?;
+) -> io::Result<(VolumeDirectory, Tally, TreeVersion)> {
+    let files = staging.directory.below(FETCHED)?.below(name)?;
     translate_owners(&files.data, &|kind, id| owners.of(kind).on_host(id))?;
     let (tally, version) = TreeVersion::with_tally(&files.data)?;
-    if (tally.entries, tally.bytes) != (saved.entries, saved.bytes) {
-        return Err(io::Error::other(format!(
-            "the backup is incomplete, with {} of {} files and {} of {} bytes; choose another with `swarmctl volume restore --at ID`",
-            tally.entries, saved.entries, tally.bytes, saved.bytes
-        )));
-    }
     rustix::fs::syncfs(&staging.directory.data)?;
-    Ok((files, version))
+    Ok((files, tally, version))
 }
 
 /// Fails if the volume cannot take the restored files.
@@ -183,9 +223,19 @@ async fn replace_all(
 
 /// As in `shop_data-before-20270101-174152`.
 fn kept_name(volume: &str) -> String {
-    let time: String =
-        rfc3339(swarm_os::now_ms()).replace(['-', ':'], "").replace('T', "-").chars().take(15).collect();
-    format!("{}-before-{time}", volume.chars().take(MAX_STEM_CHARS).collect::<String>())
+    let time: String = rfc3339(swarm_os::now_ms())
+        .replace(['-', ':'], "")
+        .replace('T', "-")
+        .chars()
+        .take(KEPT_TIME_CHARS)
+        .collect();
+    format!("{}{KEPT_INFIX}{time}", volume.chars().take(MAX_STEM_CHARS).collect::<String>())
+}
+
+pub(super) fn is_kept(volume: &str) -> bool {
+    let is_time =
+        |text: &str| text.len() == KEPT_TIME_CHARS && text.chars().all(|c| c.is_ascii_digit() || c == '-');
+    volume.rsplit_once(KEPT_INFIX).is_some_and(|(_, time)| is_time(time))
 }
 
 impl Incoming<'_> {
