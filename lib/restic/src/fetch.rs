@@ -3,7 +3,7 @@
 use crate::command::{Invocation, LONG_PATIENCE};
 use crate::messages::{corrupt_file, says_corrupt};
 use crate::process::{Finished, Limit, Reader};
-use crate::{OPEN_DEADLINE, Restic, ResticError, cache};
+use crate::{LIST_DEADLINE, OPEN_DEADLINE, Restic, ResticError, cache};
 use std::fs::File;
 use std::ops::ControlFlow;
 
@@ -58,11 +58,11 @@ impl Restic {
         self.explain(finished, "the backup is damaged").await
     }
 
-    /// Whether the index has all data of a snapshot. It reads no data, so only a repair after a check makes the result true.
+    /// Whether the index has all data of a snapshot. It reads no pack of data, so it knows of damage only after a repair.
     pub async fn is_whole(&self, id: &str) -> Result<bool, ResticError> {
         // This node may have cached the file before it was damaged.
         let arguments = ["cat", "--no-lock", "--no-cache", "--", "snapshot", id];
-        let file = self.run(Invocation::new(&arguments, Limit::Total(crate::LIST_DEADLINE))).await?;
+        let file = self.run(Invocation::new(&arguments, Limit::Total(LIST_DEADLINE))).await?;
         if let Some(error) = file.error {
             let is_lost = file.report.damage.is_some()
                 || self.existing("snapshots", &[id.to_owned()].into()).await?.is_empty();

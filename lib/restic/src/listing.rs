@@ -1,7 +1,7 @@
 //! Lists the backups and the repository's files. A list is either complete, or says what it lacks.
 
 use crate::command::Invocation;
-use crate::messages::{ID_CHARS, is_id};
+use crate::messages::{ID_CHARS, corrupt_file, is_id};
 use crate::process::{Finished, Limit, Reader};
 use crate::{LIST_DEADLINE, Restic, ResticError, cache, tags};
 use std::collections::BTreeSet;
@@ -25,9 +25,11 @@ struct Omissions {
     is_partial: bool,
 }
 
-/// Keeps the listed IDs that begin like a wanted one.
+type Filter<'a> = &'a (dyn Fn(&str) -> bool + Sync);
+
+/// Keeps some of the IDs that `restic list` prints.
 struct Matches<'a> {
-    wanted: &'a BTreeSet<String>,
+    is_wanted: Filter<'a>,
     found: BTreeSet<String>,
 }
 
@@ -73,28 +75,41 @@ impl Restic {
         kind: &str,
         wanted: &BTreeSet<String>,
     ) -> Result<BTreeSet<String>, ResticError> {
-        let mut matches = Matches { wanted, found: BTreeSet::new() };
-        if !wanted.is_empty() {
-            let arguments = ["list", "--no-lock", kind];
-            let invocation = Invocation::new(&arguments, Limit::Total(LIST_DEADLINE));
-            self.run_reading(invocation, &mut matches).await?.output()?;
+        if wanted.is_empty() {
+            return Ok(BTreeSet::new());
         }
+        self.list_files(kind, &|id| begins_like_any(id, wanted)).await
+    }
+
+    pub(crate) async fn list_files(
+        &self,
+        kind: &str,
+        is_wanted: Filter<'_>,
+    ) -> Result<BTreeSet<String>, ResticError> {
+        let mut matches = Matches { is_wanted, found: BTreeSet::new() };
+        let arguments = ["list", "--no-lock", kind];
+        self.run_reading(Invocation::new(&arguments, Limit::Total(LIST_DEADLINE)), &mut matches)
+            .await?
+            .output()?;
         Ok(matches.found)
     }
+}
+
+fn begins_like_any(id: &str, beginnings: &BTreeSet<String>) -> bool {
+    (1..=ID_CHARS).filter_map(|length| id.get(..length)).any(|beginning| beginnings.contains(beginning))
 }
 
 impl Reader for Omissions {
     fn read(&mut self, line: &str) -> ControlFlow<()> {
         let is_omission = line.starts_with("could not load snapshot") || line.starts_with("Ignoring ");
-        self.is_partial |= is_omission && crate::messages::corrupt_file(line, "snapshot").is_none();
+        self.is_partial |= is_omission && corrupt_file(line, "snapshot").is_none();
         ControlFlow::Continue(())
     }
 }
 
 impl Reader for Matches<'_> {
     fn read(&mut self, line: &str) -> ControlFlow<()> {
-        let mut beginnings = (1..=ID_CHARS).filter_map(|length| line.get(..length));
-        if is_id(line) && beginnings.any(|beginning| self.wanted.contains(beginning)) {
+        if is_id(line) && (self.is_wanted)(line) {
             self.found.insert(line.to_owned());
         }
         ControlFlow::Continue(())

@@ -1,7 +1,7 @@
 //! Recognizes restic's messages. Its exit codes and its JSON do not tell damage from a failing storage, so only the text does.
 
 /// How the storages say that a file is absent or too short. This is only a suspicion: a pruning may have replaced the file.
-const ABSENT: [&str; 9] = [
+const ABSENT: [&str; 10] = [
     "no such file",
     "does not exist",
     "doesn't exist",
@@ -9,6 +9,7 @@ const ABSENT: [&str; 9] = [
     "NotFound",
     ": 404: ",
     "too short",
+    "out of bounds",
     "Satisfiable",
     "not satisfiable",
 ];
@@ -57,7 +58,7 @@ pub fn message_in(line: &str) -> Option<String> {
     (message.contains(' ') && !message.starts_with("Is there a repository")).then(|| message.to_owned())
 }
 
-pub fn says_absent(message: &str) -> bool {
+fn says_absent(message: &str) -> bool {
     ABSENT.iter().any(|text| message.contains(text))
 }
 
@@ -121,6 +122,7 @@ mod tests {
             ("returned error, retrying after 1s: The specified key does not exist.", true),
             ("returned error, retrying after 1s: ReadFull: unexpected EOF", true),
             ("failed: file is too short", true),
+            ("failed: unexpected HTTP response (416): partial out of bounds read", true),
             ("returned error, retrying after 1s: dial tcp 127.0.0.1:404: connect: connection refused", false),
             ("failed: unexpected HTTP response (403): 403 Forbidden", false),
         ] {

@@ -74,10 +74,7 @@ impl Restic {
     /// Its index drops only packs that are missing or have no valid header.
     async fn repair_with_old_restic(&self, findings: &Findings) -> Result<(), ResticError> {
         let can_move = self.repository.is_directory();
-        // A missing pack may block the search for what can be saved, so changed packs wait for the next round.
-        let changed =
-            if findings.missing_packs.is_empty() { &findings.changed_packs } else { &BTreeSet::new() };
-        let changed = self.existing("packs", changed).await?;
+        let changed = self.existing("packs", &findings.changed_packs).await?;
         let resized = self.existing("packs", &findings.resized_packs).await?;
         let dropped = if can_move { &changed | &resized } else { resized };
         let salvage = self.salvage(&dropped).await?;

@@ -5,13 +5,11 @@
 
 use crate::cache::{Scratch, blocking};
 use crate::command::Invocation;
-use crate::messages::id_after;
-use crate::process::Reader;
 use crate::store::summary;
 use crate::{Restic, ResticError};
+use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::ops::ControlFlow;
 
 /// Each takes a run of restic. A pack of large files has about 16.
 const MAX_BLOBS: usize = 1_000;
@@ -24,20 +22,31 @@ pub struct Salvage {
     bytes: u64,
 }
 
-#[derive(Default)]
-struct FoundBlobs(BTreeSet<String>);
+#[derive(Deserialize)]
+struct Index {
+    packs: Vec<Pack>,
+}
 
-impl Reader for FoundBlobs {
-    fn read(&mut self, line: &str) -> ControlFlow<()> {
-        self.0.extend(id_after(line, "Found blob ").map(str::to_owned));
-        if self.0.len() < MAX_BLOBS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    }
+#[derive(Deserialize)]
+struct Pack {
+    id: String,
+    blobs: Vec<Blob>,
+}
+
+#[derive(Deserialize)]
+struct Blob {
+    id: String,
+    #[serde(rename = "type")]
+    kind: String,
 }
 
 impl Restic {
     pub(crate) async fn salvage(&self, packs: &BTreeSet<String>) -> Result<Salvage, ResticError> {
         let mut salvage = Salvage { scratch: self.cache.scratch().await?, bytes: 0 };
-        for blob in self.find_used_blobs(packs).await? {
+        if packs.is_empty() {
+            return Ok(salvage);
+        }
+        for blob in self.find_data_blobs(packs).await? {
             if salvage.bytes < MAX_BYTES {
                 salvage.bytes += self.download_blob(&blob, &salvage.scratch).await?;
             }
@@ -45,15 +54,28 @@ impl Restic {
         Ok(salvage)
     }
 
-    async fn find_used_blobs(&self, packs: &BTreeSet<String>) -> Result<BTreeSet<String>, ResticError> {
-        let mut found = FoundBlobs::default();
-        if !packs.is_empty() {
-            let mut arguments = vec!["find", "--no-lock", "--pack", "--"];
-            arguments.extend(packs.iter().map(String::as_str));
-            // The damage may end the search early. What it has found by then is still worth saving.
-            self.run_reading(Invocation::background(&arguments), &mut found).await?;
+    /// `restic find --pack` would need the pack's header, which is at its end.
+    async fn find_data_blobs(&self, packs: &BTreeSet<String>) -> Result<Vec<String>, ResticError> {
+        let mut wanted = packs.clone();
+        let mut blobs = Vec::new();
+        for id in self.list_files("index", &|_| true).await? {
+            if wanted.is_empty() {
+                break;
+            }
+            let json =
+                self.run(Invocation::background(&["cat", "--no-lock", "index", &id])).await?.output()?;
+            let index: Index = serde_json::from_str(&json)
+                .map_err(|e| ResticError::Failed(format!("unreadable index: {e}")))?;
+            for pack in index.packs {
+                if wanted.remove(&pack.id) {
+                    blobs.extend(
+                        pack.blobs.into_iter().filter(|blob| blob.kind == "data").map(|blob| blob.id),
+                    );
+                }
+            }
+            blobs.truncate(MAX_BLOBS);
         }
-        Ok(found.0)
+        Ok(blobs)
     }
 
     /// Returns its size, or 0 if it is damaged.

@@ -109,6 +109,8 @@ mod slow {
         next_backup_is_whole(Fixture::in_directory(), |saved| change_byte(&saved.tree_pack), CORRUPT).await;
     }
 
+    type Harm = fn(&Path);
+
     fn share_of(pack: &Path) -> u32 {
         u32::from_str_radix(name_of(pack).get(..2).unwrap(), 16).unwrap() + 1
     }
@@ -129,8 +131,12 @@ mod slow {
 
     #[tokio::test]
     async fn repair_keeps_the_backup_that_needs_only_the_intact_part_of_a_pack() {
-        for harm in [change_byte, truncate] {
-            let fixture = Fixture::in_directory();
+        let cases: [(Fixture, Harm); 3] = [
+            (Fixture::in_directory(), change_byte),
+            (Fixture::in_directory(), truncate),
+            (Fixture::remote(), truncate),
+        ];
+        for (fixture, harm) in cases {
             let node = fixture.node("node");
             let both = fixture.save(&node).await;
             delete(&fixture.volume().join("a"));

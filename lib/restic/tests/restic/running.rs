@@ -3,8 +3,9 @@
 use crate::fixture::*;
 use rustix::process::getpriority_process;
 use std::fs;
+use std::path::Path;
 use std::sync::mpsc;
-use swarm_restic::ResticError;
+use swarm_restic::{Restic, ResticError};
 
 #[tokio::test]
 async fn bad_arguments_are_rejected() {
@@ -31,7 +32,7 @@ fn priorities(location: &str) -> Option<(i32, i32)> {
     Some((niceness, fs::read_to_string(process.join("oom_score_adj")).ok()?.trim().parse().ok()?))
 }
 
-fn is_restic_of(process: &std::path::Path, parent: &str, location: &str) -> bool {
+fn is_restic_of(process: &Path, parent: &str, location: &str) -> bool {
     let read = |name| fs::read_to_string(process.join(name)).unwrap_or_default();
     read("stat").split(' ').nth(3) == Some(parent) && read("environ").contains(location)
 }
@@ -51,4 +52,20 @@ async fn backup_yields_to_others_but_a_restore_does_not() {
     fixture.fetch(&node, &id).await.unwrap();
     assert_eq!(seen.try_iter().last(), Some(Some((own, 1000))));
     assert_eq!(getpriority_process(None), Ok(own));
+}
+
+#[tokio::test]
+async fn calls_can_run_in_a_task_of_their_own() {
+    let fixture = Fixture::in_directory();
+    tokio::spawn(maintain(fixture.node("node"))).await.unwrap().unwrap();
+}
+
+async fn maintain(node: Restic) -> Result<(), ResticError> {
+    if let Some(damage) = node.check(1, 1).await? {
+        node.repair(&damage).await?;
+    }
+    for backup in node.list().await?.backups {
+        node.is_whole(&backup.id).await?;
+    }
+    node.prune(&[]).await
 }
