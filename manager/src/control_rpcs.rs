@@ -380,6 +380,25 @@ macro_rules! control_rpcs {
                 action: "change volume records",
                 handler: |call| volume::forget(call.ctx, call.permit).await,
             }
+
+            // ---- Backups of volumes
+            // A user who may deploy can already mount the volumes.
+            BackUpStack back_up_stack(BackUpStackRequest) -> BackUpStackResponse {
+                roles: Admins, deployer: Scoped, audit: always, freshness: Current,
+                action: "back up stacks",
+                handler: |call| backups::back_up_stack(call.ctx, call.permit).await,
+            }
+            RestoreStack restore_stack(RestoreStackRequest) -> RestorePlan {
+                roles: Admins, deployer: Scoped, audit: always, freshness: Current,
+                action: "restore stacks",
+                handler: |call| backups::restore_stack(call.ctx, call.permit).await,
+            }
+            // A stolen identity of a deployer must not cost the stack its backups too.
+            RemoveBackups remove_backups(RemoveBackupsRequest) -> RemoveBackupsResponse {
+                roles: Admins, deployer: Denied, audit: always, freshness: Current,
+                action: "remove backups",
+                handler: |call| backups::remove_backups(call.ctx, call.permit).await,
+            }
         }
     };
 }

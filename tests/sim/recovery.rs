@@ -50,7 +50,7 @@ impl World {
         };
         // Each recovery takes a new Raft id, so the number is unique.
         let random = raft_id as u32;
-        let replace = ReplaceManagers { survivor, manager, random };
+        let replace = ReplaceManagers { survivor, manager, random, fork: None };
         let request = self.fresh_request();
         self.propose(request, Command::ReplaceManagers(Box::new(replace))).map(drop)
     }

@@ -39,13 +39,16 @@ pub struct NodesArgs {
 
 #[derive(Debug, Args)]
 pub struct NodeReplaceArgs {
+    /// Backup to restore for its stack, as shown by `volume backups` (repeatable) [default: the latest]
+    #[arg(long, value_name = "ID", value_parser = reference, conflicts_with = "no_restore")]
+    pub at: Vec<String>,
     /// Do not run hooks and migration jobs again
     #[arg(long)]
     pub no_migrations: bool,
     /// Restore nothing, because NEW still has the data; run `volume adopt` afterward
     #[arg(long, conflicts_with = "no_migrations")]
     pub no_restore: bool,
-    /// Continue although OLD still responds, or NEW already has files in the volumes
+    /// Continue although OLD still responds, NEW already has files in the volumes, or a volume's backup is in doubt
     #[arg(short, long)]
     pub force: bool,
     /// Only show the plan

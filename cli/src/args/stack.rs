@@ -3,7 +3,7 @@
 use super::filter;
 use super::output::ListOutput;
 use super::service::LogFlags;
-use super::values::{path, positive, trimmed};
+use super::values::{path, positive, reference, trimmed};
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
 use swarm_model::{MAX_RELEASE_MESSAGE_BYTES, is_control_character};
@@ -38,6 +38,44 @@ pub enum StackCommand {
     Export(ExportArgs),
     /// Promote the canaries of all waiting services in a stack and wait for the rollout
     Promote(super::service::StackPromoteArgs),
+    /// Back up the volumes of a stack now, as one restore point
+    ///
+    /// The volumes need `x-backup` in the stack file. Those on one node are captured at one moment. The backups stay for at least 30 days.
+    Backup(StackBackupArgs),
+    /// Return all volumes of a stack to a restore point
+    ///
+    /// The tasks stop once all downloads are verified, and migrations run again afterward. The current data is kept in volumes of its own.
+    /// The services keep their images; `stack rollback` changes those.
+    Restore(StackRestoreArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct StackBackupArgs {
+    /// Stack name
+    #[arg(value_name = "STACK", value_parser = reference)]
+    pub stack: String,
+}
+
+#[derive(Debug, Args)]
+pub struct StackRestoreArgs {
+    /// Any backup of the restore point, as shown by `volume backups` [default: the latest]
+    #[arg(long, value_name = "ID", value_parser = reference)]
+    pub at: Option<String>,
+    /// Node for the volumes that no node has
+    #[arg(long, value_name = "NODE", value_parser = reference)]
+    pub node: Option<String>,
+    /// Do not run hooks and migration jobs again
+    #[arg(long)]
+    pub no_migrations: bool,
+    /// Only show the plan
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Stack name
+    #[arg(value_name = "STACK", value_parser = reference)]
+    pub stack: String,
 }
 
 #[derive(Debug, Args)]

@@ -20,13 +20,14 @@ pub enum VolumeCommand {
     Move(VolumeMoveArgs),
     /// Back up volumes now
     ///
-    /// The volumes need `x-backup` in their stack file. The cluster's state is backed up too if it has changed.
+    /// The volumes need `x-backup` in their stack file. The cluster's state is backed up too if it has changed. The backups stay for at
+    /// least 30 days.
     Backup(VolumeBackupArgs),
-    /// List the backups in the repository, oldest first
+    /// List the backups in the repository, oldest first, or remove some
     Backups(VolumeBackupsArgs),
     /// Restore a volume from a backup
     ///
-    /// Volumes that were backed up together are restored together. Their tasks stop once the download is verified, and migrations run
+    /// Volumes that a task mounts together are restored together. Their tasks stop once the download is verified, and migrations run
     /// again afterward. The current data is kept in a volume of its own.
     Restore(VolumeRestoreArgs),
     /// Write the files of a volume to a tar archive
@@ -183,6 +184,9 @@ pub struct VolumeBackupsArgs {
     /// Only display IDs
     #[arg(short, long, conflicts_with = "format")]
     pub quiet: bool,
+    /// Remove these backups, with all their volumes
+    #[arg(long, value_name = "ID", value_parser = reference, num_args = 1.., conflicts_with_all = ["format", "quiet", "name"])]
+    pub remove: Vec<String>,
     /// Only list the backups of this volume
     #[arg(value_name = "NAME", value_parser = reference)]
     pub name: Option<String>,

@@ -4,7 +4,8 @@ use super::time::{Time, ago, span};
 use super::words::binary_size;
 use super::{Row, View};
 use serde::Serialize;
-use swarm_model::rfc3339;
+use std::collections::BTreeMap;
+use swarm_model::{rfc3339, short_backup_id};
 use swarm_proto::v1::{self, BackupHealth};
 
 /// One volume of a backup, or the cluster's state.
@@ -22,6 +23,17 @@ pub struct BackupRow {
     #[serde(rename = "ClusterID")]
     cluster_id: String,
     other_cluster: bool,
+    /// Made by a server of this cluster that has been separate from it since a recovery.
+    other_server: bool,
+    /// `schedule`, `manual` or `before release N`. Empty if an older swarmd has made it.
+    reason: String,
+    /// The stack's last successful release.
+    release: Option<u32>,
+    /// By the name of each service that writes to the volume.
+    images: BTreeMap<String, String>,
+    /// Its service was not up, or a migration was running.
+    unproven: bool,
+    damaged: bool,
     #[serde(skip)]
     at: Time,
     #[serde(skip)]
@@ -44,6 +56,12 @@ impl BackupRow {
             pause_ms: backup.pause_ms,
             cluster_id: backup.cluster.clone(),
             other_cluster: backup.is_foreign,
+            other_server: backup.is_of_other_server,
+            reason: backup.origin.as_ref().map(reason).unwrap_or_default(),
+            release: volume.release,
+            images: volume.images.clone(),
+            unproven: volume.is_unproven,
+            damaged: backup.is_damaged,
             at: Time(backup.at_ms),
             age_ms: now_ms.saturating_sub(backup.at_ms),
         }
@@ -57,7 +75,7 @@ impl View for BackupRow {
 }
 
 impl Row for BackupRow {
-    const HEADERS: &'static [&'static str] = &["ID", "VOLUME", "CREATED", "AGE", "SIZE", "PAUSE"];
+    const HEADERS: &'static [&'static str] = &["ID", "VOLUME", "CREATED", "AGE", "SIZE", "PAUSE", "REASON"];
 
     fn cells(&self, _: bool) -> Vec<String> {
         let [mut what, size, pause] = match self.volume.as_str() {
@@ -66,7 +84,11 @@ impl Row for BackupRow {
         };
         what.extend((self.slot > 1).then(|| format!(" (slot {})", self.slot)));
         what.extend(self.other_cluster.then_some(" (of another cluster)"));
-        vec![self.id.clone(), what, self.at.utc(), span(self.age_ms), size, pause]
+        what.extend(self.other_server.then_some(" (of another server)"));
+        what.extend(self.unproven.then_some(" (service not up)"));
+        what.extend(self.damaged.then_some(" (DAMAGED)"));
+        let reason = if self.reason.is_empty() { "-" } else { &self.reason };
+        vec![self.id.clone(), what, self.at.utc(), span(self.age_ms), size, pause, reason.to_owned()]
     }
 
     fn id(&self, _: bool) -> &str {
@@ -82,6 +104,13 @@ pub struct BackupState {
     /// Empty if no backup has succeeded.
     last_at: String,
     pub error: String,
+    /// The last check of the repository. Empty if there was none since the first backup.
+    verified_at: String,
+    /// That check has found some of the backups damaged.
+    damaged: bool,
+    /// As in `3 hours ago`.
+    #[serde(skip)]
+    pub verified_text: String,
     /// As in `12 minutes ago`.
     #[serde(skip)]
     pub text: String,
@@ -103,8 +132,17 @@ impl BackupState {
             Some(age) if standing.health() == BackupHealth::Current => age,
             Some(age) => format!("{status}, last success {age}"),
         };
+        let verified_text = match standing.verified_ms {
+            _ if standing.last_ms.is_none() => "-".to_owned(),
+            _ if standing.is_damaged => "DAMAGED".to_owned(),
+            Some(at_ms) => age(at_ms, now_ms),
+            None => "not yet".to_owned(),
+        };
         Self {
             status,
+            verified_at: standing.verified_ms.map(rfc3339).unwrap_or_default(),
+            damaged: standing.is_damaged,
+            verified_text,
             last_at: standing.last_ms.map(rfc3339).unwrap_or_default(),
             error: standing.error,
             text,
@@ -113,7 +151,16 @@ impl BackupState {
 }
 
 fn short_id(backup: &v1::StoredBackup) -> &str {
-    backup.id.get(..8).unwrap_or(&backup.id)
+    short_backup_id(&backup.id)
+}
+
+fn reason(origin: &v1::BackupOrigin) -> String {
+    match origin.reason() {
+        v1::BackupReason::Unspecified => String::new(),
+        v1::BackupReason::Schedule => "schedule".into(),
+        v1::BackupReason::Manual => "manual".into(),
+        v1::BackupReason::Release => format!("before release {}", origin.release),
+    }
 }
 
 /// In whole seconds.
@@ -140,6 +187,12 @@ pub fn new_backup(backup: &v1::StoredBackup) -> String {
     )
 }
 
+pub fn removed_backup(backup: &v1::StoredBackup) -> String {
+    let names = Vec::from_iter(backup.volumes.iter().map(|volume| volume.name.as_str())).join(", ");
+    let what = if names.is_empty() { "the cluster's state" } else { &names };
+    format!("Removed backup {} of {what}.\n", short_id(backup))
+}
+
 /// One line for each thing that will happen.
 pub fn restore_plan(plan: &v1::RestorePlan, now_ms: u64) -> String {
     let v1::RestorePlan { hostname, old_hostname, .. } = plan;
@@ -158,6 +211,8 @@ pub fn restore_plan(plan: &v1::RestorePlan, now_ms: u64) -> String {
             Time(backup.at_ms).utc(),
             age(backup.at_ms, now_ms)
         );
+        // An older manager names only the plan's node.
+        let hostname = if restore.hostname.is_empty() { hostname } else { &restore.hostname };
         for (name, source) in &restore.volumes {
             let bytes =
                 backup.volumes.iter().filter(|saved| saved.name == *source).map(|saved| saved.bytes).sum();
@@ -170,5 +225,10 @@ pub fn restore_plan(plan: &v1::RestorePlan, now_ms: u64) -> String {
         plan.left_out.iter().map(|name| format!("leave out {name}: another replica has it on {hostname}")),
     );
     lines.extend(plan.lost.iter().map(|name| format!("leave the tasks of {name} waiting: it has NO BACKUP")));
+    lines.extend(
+        plan.undecided
+            .iter()
+            .map(|name| format!("leave the tasks of {name} waiting until you choose its backup")),
+    );
     lines.iter().fold("Plan:\n".to_owned(), |text, line| text + "  " + line + "\n")
 }

@@ -69,7 +69,8 @@ impl View for VolumeRow {
 }
 
 impl Row for VolumeRow {
-    const HEADERS: &'static [&'static str] = &["NAME", "NODE", "SIZE", "SERVICE", "SLOT", "STATUS", "BACKUP"];
+    const HEADERS: &'static [&'static str] =
+        &["NAME", "NODE", "SIZE", "SERVICE", "SLOT", "STATUS", "BACKUP", "VERIFIED"];
 
     fn cells(&self, _: bool) -> Vec<String> {
         let (service, slot) = match self.service.as_str() {
@@ -89,6 +90,7 @@ impl Row for VolumeRow {
             slot,
             status,
             self.backup.text.clone(),
+            self.backup.verified_text.clone(),
         ]
     }
 
@@ -141,6 +143,9 @@ impl Object for VolumeObject {
                 "Backup error",
                 &location.backup.error,
             );
+            if location.backup.status != "off" {
+                lines.indented(1, "Verified", &location.backup.verified_text);
+            }
         }
         lines.finish()
     }

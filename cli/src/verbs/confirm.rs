@@ -8,6 +8,14 @@ pub fn is_possible() -> bool {
     stdin().is_terminal()
 }
 
+/// For a command that does nothing without an answer.
+pub fn check_possible() -> Result<(), CliError> {
+    if is_possible() {
+        return Ok(());
+    }
+    Err(CliError::Usage("there is no terminal to ask for confirmation".into()).with_help("pass `--yes`"))
+}
+
 /// Anything but yes means no.
 pub async fn ask(question: &str) -> bool {
     let _ = write!(stderr(), "{question} [y/N] ");

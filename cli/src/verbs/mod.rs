@@ -18,6 +18,7 @@ mod output;
 mod passphrase;
 mod policy;
 mod poller;
+mod progress;
 mod route;
 #[cfg(target_os = "linux")]
 mod sandbox;

@@ -145,3 +145,22 @@ async fn interrupted_backup_leaves_no_file() {
     assert_eq!(child.wait().await.unwrap().code(), Some(130));
     assert_eq!(test.names(), Vec::<String>::new());
 }
+
+#[tokio::test]
+async fn incomplete_restore_point_fails_and_is_not_offered() {
+    let outcome = Daemon::manager().run("stack backup shop").await;
+    assert_eq!((outcome.code, outcome.out.lines().count()), (1, 1), "{outcome:?}");
+    assert!(["shop_data is not up", "shop_cache", "no space"].iter().all(|part| outcome.err.contains(part)));
+}
+
+#[tokio::test]
+async fn stack_is_not_restored_without_an_answer() {
+    let outcome = Daemon::manager().run("stack restore shop").await;
+    assert_eq!((outcome.code, outcome.out.as_str()), (2, "Plan:\n  restart shop_db\n"), "{outcome:?}");
+}
+
+#[tokio::test]
+async fn removal_of_backups_names_an_older_manager() {
+    let outcome = Daemon::manager().run("volume backups --remove 820446a0").await;
+    assert!(outcome.code == 1 && outcome.err.contains("upgrade all managers"), "{outcome:?}");
+}

@@ -599,6 +599,17 @@ answers! {
         let warnings = vec![format!("{} runs an older release and cannot confirm that it has these volumes", request.node)];
         control_answer(daemon, v1::AdoptVolumesResponse { hostname: request.node, names: vec!["shop_data".into()], warnings })
     };
+    back_up_stack(BackUpStackRequest) -> BackUpStackResponse = |daemon, _| {
+        let volumes = vec![v1::SavedVolume { name: "shop_data".into(), bytes: 2048, is_unproven: true, ..Default::default() }];
+        let backups = vec![v1::StoredBackup { id: "820446a0ff".into(), volumes, ..Default::default() }];
+        let failures = vec!["cannot back up shop_uploads: no space".into()];
+        control_answer(daemon, v1::BackUpStackResponse { backups, failures, unprotected: vec!["shop_cache".into()] })
+    };
+    restore_stack(RestoreStackRequest) -> RestorePlan = |daemon, request| {
+        assert!(request.dry_run, "the client has not asked");
+        control_answer(daemon, v1::RestorePlan { stopped: vec!["shop_db".into()], ..Default::default() })
+    };
+    remove_backups(RemoveBackupsRequest) -> RemoveBackupsResponse = |_, _| Err(Status::unimplemented(""));
     forget_volume(ForgetVolumeRequest) -> ForgetVolumeResponse = |daemon, request| match request.name.as_str() {
         "nope" => not_found("volume", "nope"),
         "busy" => Err(Status::failed_precondition("volume \"busy\" is in use; scale\nit to 0")),

@@ -79,6 +79,8 @@ fn add_shop(cluster: &mut Cluster) {
     cluster.cluster.findings.clear();
     cluster.cluster.cluster.as_mut().unwrap().feature_level = BACKUPS_LEVEL;
     let state = v1::BackupStanding {
+        verified_ms: None,
+        is_damaged: false,
         health: BackupHealth::Overdue.into(),
         last_ms: Some(now_ms() - 5 * HOUR_MS),
         error: String::new(),

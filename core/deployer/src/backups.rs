@@ -8,6 +8,9 @@ use swarm_state::{BackupChange, State};
 pub fn check(state: &State, grants: &Grants, change: &BackupChange) -> Result<(), Violation> {
     match change {
         BackupChange::BeginRestore(restore) => check_restore(state, grants, restore),
+        BackupChange::BeginRestores(restores) => {
+            restores.iter().try_for_each(|restore| check_restore(state, grants, restore))
+        }
         BackupChange::CancelRestore(id) => {
             check_restore(state, grants, state.restore(id).ok_or(Violation::Command)?)
         }

@@ -333,6 +333,14 @@ pub fn back_up(volume: Option<&str>) -> String {
     })
 }
 
+pub fn remove_backups(ids: &[&str]) -> String {
+    const MAX_IDS: usize = 100;
+    format!(
+        "swarmctl volume backups --remove {}",
+        Vec::from_iter(ids.iter().take(MAX_IDS).map(|id| shell_word(id))).join(" ")
+    )
+}
+
 pub fn restore_volume(host: &str, volume: &str) -> String {
     format!("swarmctl volume restore --node {} {}", shell_word(host), shell_word(volume))
 }

@@ -63,8 +63,8 @@ pub use board::Board;
 pub use cluster::{
     AddressShortage, Answers, BackupFacts, ClusterCheck, ClusterFacts, ClusterReport, JOB_FAILED, JobProblem,
     ManagerFacts, ManagerRoundTrip, NodeFacts, ReleaseFacts, SERVICE_FAILS, SERVICE_HOOK_FAILED,
-    SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble, SharedName, is_too_far, service_down,
-    shared_writes_note, slow_start_note, unprotected_note, waiting_canaries_note,
+    SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble, SharedName, captured_apart_note, is_too_far,
+    service_down, shared_writes_note, slow_start_note, unprotected_note, waiting_canaries_note,
 };
 pub use confirm::Confirmation;
 pub use encryption::encrypted_lost;

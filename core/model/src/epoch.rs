@@ -23,9 +23,9 @@ pub const MAX_PAST_EPOCHS: usize = 32;
 /// Identifies the history of a cluster between two recoveries: the number of recoveries so far, and a random number drawn at the
 /// last one.
 ///
-/// Packed into one integer, because managers of earlier releases count 0, 1, 2 and store any number they are given. Not ordered:
-/// compare with [`Lineage::relation_to`].
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+/// Packed into one integer, because managers of earlier releases count 0, 1, 2 and store any number they are given. Its order is only
+/// for sets: compare with [`Lineage::relation_to`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Epoch(u64);
 

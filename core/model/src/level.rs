@@ -14,6 +14,8 @@ pub const PROJECT_VOLUMES_LEVEL: u32 = 13;
 pub const SHARES_LEVEL: u32 = 13;
 /// The first level at which the leader moves a task back to the services that it is linked to.
 pub const REUNION_LEVEL: u32 = 13;
+/// The first level at which releases make restore points, stacks are restored as a whole, and the repository is checked.
+pub const RESTORE_POINTS_LEVEL: u32 = 13;
 
 /// The first level at which the leader carries out releases.
 pub const RELEASE_RUNS_LEVEL: u32 = 12;

@@ -115,9 +115,10 @@ pub use assignment::{
 pub use avoidance::{Avoidance, AvoidedNodes};
 pub use backoff::{Backoff, SessionBackoff, doubled};
 pub use backup::{
-    BACKUP_LABEL_PREFIX, Backup, BackupFailure, BackupPolicy, BackupProblem, BackupSettings, BackupStatus,
-    BackupSubject, BackupSuccess, REPLACES_LABEL_PREFIX, Repository, RepositoryError, RestorePhase,
-    SSH_KEY_VARIABLE, SSH_KNOWN_HOSTS_VARIABLE, SavedVolume, VolumeRestore,
+    Ancestor, BACKUP_LABEL_PREFIX, Backup, BackupFailure, BackupOrigin, BackupPolicy, BackupProblem,
+    BackupReason, BackupSettings, BackupStatus, BackupSubject, BackupSuccess, DataVersion, Fork,
+    REPLACES_LABEL_PREFIX, Repository, RepositoryDamage, RepositoryError, RestorePhase, SSH_KEY_VARIABLE,
+    SSH_KNOWN_HOSTS_VARIABLE, SavedVolume, Successors, Verification, VolumeRestore, short_backup_id,
 };
 pub use ca::{Issuer, RootRotation};
 pub use cluster::{Cluster, ClusterSettings, JoinSecrets, SettingsError, majority};
@@ -164,10 +165,10 @@ pub use level::{
     LOWEST_LEVEL, MACVLAN_LEVEL, NAMES_LEVEL, OPEN_REQUESTS_LEVEL, ORPHANS_LEVEL, OUTDATED_LEVEL,
     POLICY_LEVEL, PROJECT_FILES_LEVEL, PROJECT_VOLUMES_LEVEL, REACHABILITY_LEVEL, READ_SOCKET_LEVEL,
     READINESS_LEVEL, REBALANCE_LEVEL, RELEASE_RUNS_LEVEL, RELEASES_LEVEL, REQUEST_LOG_LEVEL,
-    RESCHEDULE_LEVEL, RESTARTS_LEVEL, REUNION_LEVEL, ROUTES_LEVEL, SAFE_DEFAULTS_LEVEL, SCHEDULES_LEVEL,
-    SERVICES_LEVEL, SHARED_SPECS_LEVEL, SHARES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, STACK_NAMES_LEVEL,
-    STATS_LEVEL, STREAMS_LEVEL, TENANT_LEVEL, TEXT_LEVEL, TUNNELS_LEVEL, USER_RENEWAL_LEVEL,
-    VOLUME_MOVES_LEVEL, highest_level,
+    RESCHEDULE_LEVEL, RESTARTS_LEVEL, RESTORE_POINTS_LEVEL, REUNION_LEVEL, ROUTES_LEVEL, SAFE_DEFAULTS_LEVEL,
+    SCHEDULES_LEVEL, SERVICES_LEVEL, SHARED_SPECS_LEVEL, SHARES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL,
+    STACK_NAMES_LEVEL, STATS_LEVEL, STREAMS_LEVEL, TENANT_LEVEL, TEXT_LEVEL, TUNNELS_LEVEL,
+    USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
 };
 pub use local::{HOST_BRIDGE, LocalAddresses, LocalNetwork, MacvlanMode, Parent};
 pub use lock::UnlockSecret;
@@ -208,8 +209,8 @@ pub use release::{
 };
 pub use release_progress::{ServicePhase, ServiceProgress};
 pub use release_step::{
-    FailureCause, GroupRollback, Handback, ReleaseRun, ReleaseStep, ReleaseWait, Reversal, StepFailure,
-    StepKind, StepState, StepWait, Takeover, Undo, Until,
+    FailureCause, GroupRollback, Handback, ReleaseRun, ReleaseStep, ReleaseWait, RestorePoint, Reversal,
+    StepFailure, StepKind, StepState, StepWait, Takeover, Undo, Until,
 };
 pub use reschedule::{RESCHEDULE_AFTER_LABEL, parse_reschedule_after};
 pub use revision::Revision;

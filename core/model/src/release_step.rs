@@ -24,6 +24,18 @@ pub struct ReleaseRun {
     pub wait: Option<ReleaseWait>,
     /// The service whose change by another command has superseded the release.
     pub overtaken_at: Option<String>,
+    /// `None` if the release needs none, or still waits for it. Since `RESTORE_POINTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_point: Option<RestorePoint>,
+}
+
+/// The result of backing up a stack's volumes before a release.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestorePoint {
+    /// The short ID of one of its backups. `None` if none was made.
+    pub backup: Option<String>,
+    /// Why it lacks some volumes or all.
+    pub error: Option<String>,
 }
 
 /// Why a release cannot continue without an operator.
@@ -318,6 +330,12 @@ impl ReleaseRun {
     /// The first step that has failed.
     pub fn failure(&self) -> Option<(&ReleaseStep, &StepFailure)> {
         self.steps.iter().find_map(|step| Some((step, step.failure()?)))
+    }
+
+    /// True once a step has changed a service, or never will.
+    pub fn has_begun(&self) -> bool {
+        let changes_service = |step: &&ReleaseStep| !matches!(step.kind, StepKind::Provide | StepKind::Keep);
+        self.steps.iter().filter(changes_service).any(|step| !step.is_pending())
     }
 
     /// True if only the confirmation of logins can still delay or fail the release.

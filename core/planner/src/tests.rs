@@ -4,6 +4,8 @@
 mod absent;
 mod anonymous;
 mod backend_waits;
+mod backup_choice;
+mod backup_histories;
 mod backups;
 mod canaries;
 mod cut_off;
@@ -27,6 +29,7 @@ mod node_removal;
 mod open_requests;
 mod paused;
 mod rebalancing;
+mod restore_points;
 mod schedules;
 mod short_programs;
 mod side_by_side;

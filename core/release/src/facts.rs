@@ -17,6 +17,8 @@ pub struct StackFacts {
     /// The tasks of the stack's removed services that have not exited, by the service's name.
     pub leftovers: BTreeMap<String, Vec<TaskFacts>>,
     pub is_scheduling_paused: bool,
+    /// No service may change yet. Only the leader needs this.
+    pub awaits_restore_point: bool,
     /// The hostnames of the edge nodes that have yet to confirm new logins. Only the leader needs this.
     pub behind_on_logins: Vec<String>,
 }

@@ -32,7 +32,7 @@ impl Patience {
         self.began_ms.get_or_insert(steady_ms);
     }
 
-    pub(crate) fn age_ms(&self) -> u64 {
+    pub fn age_ms(&self) -> u64 {
         self.now_ms.saturating_sub(self.began_ms.unwrap_or(self.now_ms))
     }
 

@@ -67,7 +67,9 @@ fn describe(standing: &Standing<'_>, facts: &StackFacts, is_providing: bool) -> 
         cause: None,
         handback: String::new(),
         time_left_ms: 0,
-        is_due: is_providing || (step.is_pending() && matches!(standing.turn, Turn::Now)),
+        is_due: is_providing
+            || facts.awaits_restore_point
+            || (step.is_pending() && matches!(standing.turn, Turn::Now)),
     };
     let counts = standing.service.map(counts).unwrap_or_default();
     let is_rolling_back = step.undo == Undo::Done && standing.service.is_some_and(ServiceFacts::is_in_update);

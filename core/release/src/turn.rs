@@ -93,6 +93,11 @@ impl<'r> Pass<'r> {
             {
                 Turn::AfterStep("waiting for the changes before it".into())
             }
+            Turn::Now
+                if self.facts.awaits_restore_point && step.is_pending() && step.kind != StepKind::Provide =>
+            {
+                Turn::AfterCluster("waiting for the restore point".into())
+            }
             // The service that takes its place could not start.
             Turn::Now if step.kind == StepKind::Remove && self.facts.is_scheduling_paused => {
                 Turn::AfterCluster("waiting until scheduling resumes".into())

@@ -80,14 +80,14 @@ pub use limits::{
     MAX_HAND_OVERS_PER_COMMAND, MAX_MOVES_PER_COMMAND, MAX_NETWORKS, MAX_NODES, MAX_OBJECT_BYTES,
     MAX_READINESS_PER_COMMAND, MAX_RELEASE_STEPS, MAX_RELEASES_PER_COMMAND, MAX_REMEMBERED,
     MAX_SECRETS_AND_CONFIGS, MAX_SERVICE_BYTES, MAX_SERVICES, MAX_SLOTS, MAX_SPEC_BYTES, MAX_STAGED_BYTES,
-    MAX_TASKS, MAX_TASKS_PER_COMMAND, MAX_TOKENS, MAX_USERS, MAX_VOLUMES, REMEMBER_MS, REST_MS,
-    STACK_QUOTA_DIVISOR,
+    MAX_TASKS, MAX_TASKS_PER_COMMAND, MAX_TOKENS, MAX_USERS, MAX_VOLUMES, MAX_VOLUMES_PER_MOVE, REMEMBER_MS,
+    REST_MS, STACK_QUOTA_DIVISOR,
 };
 pub use name_conflicts::{ConflictCause, Hostname, NameChange, NameConflict, NameKind};
 pub use pool::routes_to_avoid;
 pub use query::address_usage::AddressUsage;
 pub use query::images::ImageUsage;
-pub use query::migrations::Migrations;
+pub use query::migrations::{MigrationMark, Migrations};
 pub use query::services::endpoints_of_task;
 pub use query::sites::{CertificateSource, Site};
 pub use refusal::{EndpointRef, Refusal, RefusalKind};

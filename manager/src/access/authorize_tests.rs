@@ -160,7 +160,7 @@ fn user_roles_include_lower_ones_but_never_node_methods() {
     };
     let (viewer, operator, admin) = (of(VIEWER), of(OPERATOR), of(ADMIN));
     assert!(viewer.is_subset(&operator) && operator.is_subset(&admin));
-    assert_eq!((viewer.len(), operator.len(), admin.len()), (28, 36, 69));
+    assert_eq!((viewer.len(), operator.len(), admin.len()), (28, 36, 72));
     assert_eq!(allowed(ADMIN), BTreeSet::from(["Ca", "Control", "Streams"]));
     assert!(
         !permits(Method::Issue, ADMIN) && !permits(Method::Renew, ADMIN) && !permits(Method::Propose, ADMIN)

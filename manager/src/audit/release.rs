@@ -22,7 +22,9 @@ impl ReleaseChange {
                 let stage = state.stage(&state.history(&advance.stack)?.running()?.1.stage)?;
                 (*step, method_of(&reversal_command(state, stage, *step, *ways.first()?)?)?)
             }
-            RunStep::Mark { .. } | RunStep::Wait(_) | RunStep::End(_) => return None,
+            RunStep::Mark { .. } | RunStep::Wait(_) | RunStep::End(_) | RunStep::SkipRestorePoint => {
+                return None;
+            }
         };
         let release = state.history(&advance.stack)?.release(advance.number)?;
         let run = release.run.as_ref()?;

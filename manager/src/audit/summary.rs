@@ -469,6 +469,25 @@ impl AuditSummary for v1::ForgetVolumeRequest {
     }
 }
 
+impl AuditSummary for v1::BackUpStackRequest {
+    fn audit_summary(&self) -> String {
+        format!("stack {}", self.stack)
+    }
+}
+
+impl AuditSummary for v1::RestoreStackRequest {
+    fn audit_summary(&self) -> String {
+        let backup = if self.at.is_empty() { "its latest backups" } else { &self.at };
+        format!("stack {} from {backup}{}", self.stack, if self.dry_run { ", as a dry run" } else { "" })
+    }
+}
+
+impl AuditSummary for v1::RemoveBackupsRequest {
+    fn audit_summary(&self) -> String {
+        format!("backups {}", self.ids.join(", "))
+    }
+}
+
 impl AuditSummary for v1::SetLockRequest {
     fn audit_summary(&self) -> String {
         match v1::Lock::try_from(self.lock) {

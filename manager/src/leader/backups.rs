@@ -4,12 +4,15 @@
 
 use crate::peers::{Leader, leader_now};
 use crate::rpc::ManagerContext;
-use crate::rpc::streams::backups::{back_up_cluster, back_up_volumes, drop_mirrors, note_result, prune};
+use crate::rpc::streams::backups::{
+    back_up_cluster, back_up_volumes, check, drop_mirrors, make_for_release, note_result, prune,
+};
 use futures::StreamExt;
 use futures::future::join;
 use futures::stream::FuturesUnordered;
 use std::sync::Arc;
 use std::time::Duration;
+use swarm_model::BackupReason::Schedule;
 use swarm_model::{BackupSubject, BackupSuccess};
 use swarm_os::now_ms;
 use swarm_planner::backups::{BackupDuty, due_duties, may_ping};
@@ -47,11 +50,16 @@ async fn run_duties(ctx: &ManagerContext) {
 async fn run(ctx: &ManagerContext, duty: BackupDuty) -> BackupDuty {
     let (what, result) = match &duty {
         BackupDuty::Cluster => {
-            ("back up the cluster's state".to_owned(), back_up_cluster(ctx).await.map(drop))
+            ("back up the cluster's state".to_owned(), back_up_cluster(ctx, Schedule).await.map(drop))
         }
-        BackupDuty::Volumes(capture) => {
-            (format!("back up {:?}", capture.volumes), back_up_volumes(ctx, capture).await.map(drop))
+        BackupDuty::Volumes(capture) => (
+            format!("back up {:?}", capture.volumes),
+            back_up_volumes(ctx, capture, Schedule).await.map(drop),
+        ),
+        BackupDuty::RestorePoint { stack, release } => {
+            (format!("make a restore point of stack {stack:?}"), make_for_release(ctx, stack, *release).await)
         }
+        BackupDuty::Check => ("check the backups".to_owned(), check(ctx).await),
         BackupDuty::Prune => ("remove old backups".to_owned(), prune(ctx).await),
         BackupDuty::DropMirrors { node, volumes } => {
             (format!("remove the mirrors of {volumes:?}"), drop_mirrors(ctx, *node, volumes).await)

@@ -96,9 +96,10 @@ fn backup_figures(state: &State, now_ms: u64) -> Vec<BackupFigures> {
         let volume = match &subject {
             BackupSubject::Volume { name, .. } => name.clone(),
             BackupSubject::Cluster => String::new(),
-            BackupSubject::Pruning | BackupSubject::Ping => continue,
+            BackupSubject::Pruning | BackupSubject::Ping | BackupSubject::Check => continue,
         };
-        let is_failing = standing.problem.is_some() || state.backup_settings().is_paused;
+        let is_failing =
+            standing.problem.is_some() || standing.is_damaged || state.backup_settings().is_paused;
         all.push(BackupFigures {
             volume,
             host: host_of(state, &subject).to_owned(),

@@ -16,9 +16,9 @@ use crate::audit::Audit;
 use crate::blobs::BlobStore;
 use crate::config::{ManagerConfig, NewCluster};
 use crate::leader::{
-    confirm_logins, end_stale_sessions, log_leader_changes, plan_services, record_cut_off_nodes,
-    remove_unused_images, run_backups, run_certificates, run_hand_overs, run_releases, run_restores,
-    run_rounds, run_volume_moves, switch_encryption, yield_when_full,
+    confirm_logins, drive_all, end_stale_sessions, log_leader_changes, plan_services, record_cut_off_nodes,
+    remove_unused_images, run_backups, run_certificates, run_hand_overs, run_releases, run_rounds,
+    switch_encryption, yield_when_full,
 };
 use crate::peers::addresses::{Addresses, greet_others};
 use crate::peers::{
@@ -48,6 +48,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_identity::{Credentials, Dialler, Served, UNAUTHENTICATED_BYTES};
 use swarm_model::{Lineage, ManagerPeer, NodeId, Role, UnlockSecret};
+use swarm_model::{VolumeMove, VolumeRestore};
 use swarm_proto::v1::StreamOpen;
 use swarm_proto::v1::attachments_server::AttachmentsServer;
 use swarm_proto::v1::blobs_server::BlobsServer;
@@ -158,9 +159,9 @@ impl Manager {
         ctx.tasks.spawn(remove_unused_images(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_releases(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(confirm_logins(ctx.clone(), stop.clone()));
-        ctx.tasks.spawn(run_volume_moves(ctx.clone(), stop.clone()));
+        ctx.tasks.spawn(drive_all::<VolumeMove>(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_backups(ctx.clone(), stop.clone()));
-        ctx.tasks.spawn(run_restores(ctx.clone(), stop.clone()));
+        ctx.tasks.spawn(drive_all::<VolumeRestore>(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_hand_overs(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(run_certificates(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(maintain_blobs(ctx.clone(), stop.clone()));

@@ -17,5 +17,10 @@ pub async fn recover(config: &ManagerConfig, survivor: &Successor) -> Result<Pre
         export(old, StateMachine { replica: Arc::default(), features: config.features }).await?;
     let snapshot = Snapshot::decode(&state).map_err(|e| RecoverError::State(e.to_string()))?;
     let state = State::from_snapshot(snapshot).map_err(|e| RecoverError::State(e.to_string()))?;
-    build_single_manager_raft(config, ExistingState { state, index, term }, survivor).await
+    build_single_manager_raft(
+        config,
+        ExistingState { state, index, term, fork: Default::default() },
+        survivor,
+    )
+    .await
 }

@@ -5,9 +5,9 @@ use crate::backup::{Bundle, Passphrase};
 use crate::rpc::backup_status::restore_failure;
 use std::io;
 use std::path::Path;
-use swarm_model::Repository;
-use swarm_planner::backups::choose_state_backup;
-use swarm_restic::{Restic, Zeros};
+use swarm_model::{Backup, Repository};
+use swarm_planner::backups::{choose_state_backup, earlier_state_backup};
+use swarm_restic::{Listing, Restic, ResticError, Zeros};
 use tonic::Status;
 
 impl OpenedBackup {
@@ -19,16 +19,29 @@ impl OpenedBackup {
         state_dir: &Path,
     ) -> Result<Self, Status> {
         let restic = Restic::new(repository.clone(), state_dir)?;
-        let backups = restic.list().await?;
-        let chosen = choose_state_backup(&backups, at).map_err(restore_failure)?;
+        let Listing { backups, unreadable } = restic.list().await?;
+        let (chosen, fork) = choose_state_backup(&backups, unreadable.len(), at).map_err(restore_failure)?;
         let images = state_dir.join("images");
         let bundle = Bundle::empty(&images).map_err(unusable)?;
-        restic.fetch(&chosen.id, &Bundle::ENTRIES, &bundle.directory, Zeros::Written).await?;
+        let fetched = restic.fetch(&chosen.id, &Bundle::ENTRIES, &bundle.directory, Zeros::Written).await;
+        fetched.map_err(|error| not_fetched(error, chosen, earlier_state_backup(&backups, chosen)))?;
         let passphrase =
             former_password.unwrap_or_else(|| Passphrase::given(repository.password().to_owned()));
         let unpacking =
             tokio::task::spawn_blocking(move || unpack(&bundle, repository, &passphrase, &images));
-        unpacking.await.map_err(|e| unusable(e.into()))?.map_err(unusable)
+        let opened = unpacking.await.map_err(|e| unusable(e.into()))?.map_err(unusable)?;
+        Ok(Self { fork, ..opened })
+    }
+}
+
+fn not_fetched(error: ResticError, failed: &Backup, earlier: Option<&Backup>) -> Status {
+    match (&error, earlier) {
+        (ResticError::Damaged(_), Some(earlier)) => Status::failed_precondition(format!(
+            "cannot restore backup {}: {error}; for the one before it, pass `--at {}`",
+            failed.short_id(),
+            earlier.short_id()
+        )),
+        _ => error.into(),
     }
 }
 

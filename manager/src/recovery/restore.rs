@@ -12,7 +12,7 @@ use crate::peers::Links;
 use crate::peers::survey::survey_manager;
 use swarm_codec::BackupHeader;
 use swarm_identity::{Credentials, Dialler};
-use swarm_model::{Epoch, ManagerPeer, Repository, SLOTS_LEVEL, SettingsChange};
+use swarm_model::{Epoch, Fork, ManagerPeer, Repository, SLOTS_LEVEL, SettingsChange};
 use swarm_os::now_ms;
 use swarm_proto::v1;
 use swarm_state::{BackupChange, Command, Entry, Reply, State};
@@ -23,6 +23,7 @@ pub struct OpenedBackup {
     pub state: State,
     /// Where it was fetched from. The location and the credentials in `state` may be out of date.
     pub repository: Option<Repository>,
+    pub fork: Fork,
 }
 
 /// A manager of the cluster as it was when the backup was made.
@@ -36,7 +37,7 @@ impl OpenedBackup {
     /// Opens a backup and checks all of it. Blocks for a large fraction of a second.
     pub fn open(file: &[u8], passphrase: &Passphrase) -> Result<Self, BackupError> {
         let Contents { made, state } = Contents::decode(&open(file, passphrase)?)?;
-        Ok(Self { made, state, repository: None })
+        Ok(Self { made, state, repository: None, fork: Fork::default() })
     }
 
     pub fn summary(&self) -> v1::BackupSummary {
@@ -71,7 +72,8 @@ pub async fn restore(
     if state.backup_settings().repository.is_some() {
         apply_next(&mut state, BackupChange::SetPaused(true).into())?;
     }
-    let existing = ExistingState { index: state.revision(), state, term: backup.made.term };
+    let existing =
+        ExistingState { index: state.revision(), state, term: backup.made.term, fork: backup.fork };
     build_single_manager_raft(config, existing, newcomer).await
 }
 

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use swarm_codec::Encoded;
 use swarm_identity::{NodeIdentity, RootCa, Subject, Validity, new_key_and_csr, random};
-use swarm_model::{Availability, Cluster, Labels, ManagerInfo, MemberState, NodeId, Role};
+use swarm_model::{Availability, Cluster, Fork, Labels, ManagerInfo, MemberState, NodeId, Role};
 use swarm_os::now_ms;
 use swarm_raft::{Member, PreparedRaftDir, RaftConfig, Seed, SeedError, StartError};
 use swarm_state::{AdmitNode, Command, Entry, ReplaceManagers, Reply, State};
@@ -30,6 +30,7 @@ pub struct ExistingState {
     pub state: State,
     pub index: u64,
     pub term: u64,
+    pub fork: Fork,
 }
 
 /// A new Raft directory with only this manager. It is not at its final path yet.
@@ -88,7 +89,7 @@ pub async fn build_single_manager_raft(
     let manager = ManagerInfo { raft_id: new.id, addr: config.advertise, member: MemberState::Voter };
     let me = Member { node: successor.node.to_string(), addr: config.advertise };
     let (index, term) = (existing.index + 1, existing.term);
-    let state = with_only_manager(existing.state, index, successor, config.features, manager)?;
+    let state = with_only_manager(existing, index, successor, config.features, manager)?;
     let cluster = state.cluster().cloned().ok_or(RecoverError::NoCluster)?;
     let identity = new_identity(&cluster, successor.node)?;
     let bytes = state.snapshot().encode().map_err(|e| RecoverError::State(e.to_string()))?;
@@ -99,7 +100,7 @@ pub async fn build_single_manager_raft(
 
 /// The state without any other manager.
 fn with_only_manager(
-    mut state: State,
+    ExistingState { mut state, fork, .. }: ExistingState,
     index: u64,
     successor: &Successor,
     features: u32,
@@ -119,7 +120,8 @@ fn with_only_manager(
     };
     // The random part of the new epoch. It must not be 0.
     let random = u32::from_be_bytes(random::bytes()).max(1);
-    let command = Command::ReplaceManagers(Box::new(ReplaceManagers { survivor, manager, random }));
+    let command =
+        Command::ReplaceManagers(Box::new(ReplaceManagers { survivor, manager, random, fork: Some(fork) }));
     let entry = Entry { request: None, now_ms: now_ms(), command };
     match swarm_state::apply(&mut state, index, &entry).reply {
         Reply::Node(_) => Ok(state),

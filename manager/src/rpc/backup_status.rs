@@ -19,7 +19,7 @@ pub fn no_repository() -> Status {
 pub fn restore_failure(error: RestoreError) -> Status {
     match error {
         RestoreError::NotFound(text) => Status::not_found(text),
-        RestoreError::Rejected(text) => Status::failed_precondition(text),
+        RestoreError::Rejected(text) | RestoreError::Undecided(text) => Status::failed_precondition(text),
     }
 }
 
@@ -65,6 +65,8 @@ pub fn standing_message(state: &State, standing: &BackupStanding) -> v1::BackupS
         health: health.into(),
         last_ms: standing.success.map(|last| last.at_ms),
         error: error.to_owned(),
+        verified_ms: standing.verified_ms,
+        is_damaged: standing.is_damaged,
     }
 }
 
@@ -88,11 +90,23 @@ pub fn backup_facts(state: &State, now_ms: u64) -> Vec<BackupFacts> {
         let volume = record.volumes.keys().next().cloned().unwrap_or_default();
         facts.push(BackupFacts::RestoreStuck { volume, reason: record.last_error.clone() });
     }
-    if state.backup_settings().is_paused && state.backup_settings().repository.is_some() {
-        facts.push(BackupFacts::Paused);
+    let settings = state.backup_settings();
+    if settings.is_paused && settings.repository.is_some() {
+        let succeeded = settings
+            .successors
+            .as_ref()
+            .map(|successors| BackupFacts::Succeeded { last_ms: successors.last_ms });
+        facts.push(succeeded.unwrap_or(BackupFacts::Paused));
         return facts;
     }
-    for (subject, BackupStanding { success, problem }) in backup_standings(state, now_ms) {
+    if let Some(damage) = settings.verification.damage.clone() {
+        let failure = state.backup_status(&BackupSubject::Check).and_then(|status| status.failure.as_ref());
+        facts.push(BackupFacts::Damaged {
+            damage,
+            repair_error: failure.map(|failure| failure.reason.clone()),
+        });
+    }
+    for (subject, BackupStanding { success, problem, .. }) in backup_standings(state, now_ms) {
         let host = host_of(state, &subject).to_owned();
         let last_ms = success.map(|last| last.at_ms);
         facts.extend(problem.map(|problem| BackupFacts::Problem { subject, host, problem, last_ms }));

@@ -54,6 +54,8 @@ pub struct ManagerContext {
     pub backup_bundle: Arc<tokio::sync::Semaphore>,
     /// Held while restic lists the backups for a client, so that clients cannot start many.
     pub backup_listing: tokio::sync::Mutex<()>,
+    /// When the repository last had no backups of a cluster that was restored from this one.
+    pub successor_look: tokio::sync::Mutex<Option<tokio::time::Instant>>,
     pub state_dir: PathBuf,
     /// Sessions, background loops, and calls that run to completion. `Manager::shutdown` waits for them.
     pub tasks: TaskTracker,
@@ -70,6 +72,7 @@ impl ManagerContext {
             backups: Arc::new(tokio::sync::Semaphore::new(1)),
             backup_bundle: Arc::new(tokio::sync::Semaphore::new(1)),
             backup_listing: tokio::sync::Mutex::default(),
+            successor_look: tokio::sync::Mutex::default(),
             state_dir: config.dir.with_file_name(""),
             tasks: TaskTracker::new(),
             address_hold: AddressHold::at_start(&raft),

@@ -52,7 +52,7 @@ const VIEWER_METHODS: [&str; 27] = [
     "Control/GetRelease",
     "Control/GetReleaseProgress",
 ];
-const DEPLOYER_METHODS: [&str; 40] = [
+const DEPLOYER_METHODS: [&str; 42] = [
     "Ca/GetRootCa",
     "Streams/OpenStream",
     "Control/GetCluster",
@@ -93,6 +93,8 @@ const DEPLOYER_METHODS: [&str; 40] = [
     "Control/ListReleases",
     "Control/GetRelease",
     "Control/GetReleaseProgress",
+    "Control/BackUpStack",
+    "Control/RestoreStack",
 ];
 const OPERATOR_METHODS: [&str; 8] = [
     "Control/UpdateNode",

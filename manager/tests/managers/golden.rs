@@ -265,6 +265,7 @@ fn commands() -> Vec<Command> {
             survivor: admission(1, Role::Manager),
             manager: ManagerInfo { raft_id: 777, ..manager_info(1) },
             random: 7,
+            fork: None,
         })),
     ]
 }

@@ -1695,8 +1695,36 @@ pub struct StoredBackup {
     /// only in a list: another cluster has made it
     #[prost(bool, tag = "8")]
     pub is_foreign: bool,
+    /// absent if an older swarmd has made it
+    #[prost(message, optional, tag = "9")]
+    pub origin: ::core::option::Option<BackupOrigin>,
+    /// only in a list: a server of this cluster has made it that is separate since a recovery
+    #[prost(bool, tag = "10")]
+    pub is_of_other_server: bool,
+    /// only in a list
+    #[prost(bool, tag = "11")]
+    pub is_damaged: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupOrigin {
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub ancestors: ::prost::alloc::vec::Vec<BackupAncestor>,
+    #[prost(enumeration = "BackupReason", tag = "3")]
+    pub reason: i32,
+    /// for BACKUP_REASON_RELEASE
+    #[prost(uint32, tag = "4")]
+    pub release: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupAncestor {
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    #[prost(uint64, tag = "2")]
+    pub last_order: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SavedVolume {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -1710,6 +1738,18 @@ pub struct SavedVolume {
     pub bytes: u64,
     #[prost(uint64, tag = "6")]
     pub hole_bytes: u64,
+    /// the stack's last successful one
+    #[prost(uint32, optional, tag = "7")]
+    pub release: ::core::option::Option<u32>,
+    /// by the name of each service that writes to it
+    #[prost(btree_map = "string, string", tag = "8")]
+    pub images: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// no such service was up, or a migration was running
+    #[prost(bool, tag = "9")]
+    pub is_unproven: bool,
 }
 /// How the backups of a volume, or of the cluster's state, stand.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1721,6 +1761,12 @@ pub struct BackupStanding {
     pub last_ms: ::core::option::Option<u64>,
     #[prost(string, tag = "3")]
     pub error: ::prost::alloc::string::String,
+    /// the last check of the repository
+    #[prost(uint64, optional, tag = "4")]
+    pub verified_ms: ::core::option::Option<u64>,
+    /// it has found some of these backups damaged
+    #[prost(bool, tag = "5")]
+    pub is_damaged: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupOverview {
@@ -1730,6 +1776,52 @@ pub struct BackupOverview {
     pub has_ping: bool,
     #[prost(message, optional, tag = "3")]
     pub state: ::core::option::Option<BackupStanding>,
+}
+/// The messages of control RPCs.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackUpStackRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackUpStackResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub backups: ::prost::alloc::vec::Vec<StoredBackup>,
+    #[prost(string, repeated, tag = "2")]
+    pub failures: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the stack's volumes that get no backups
+    #[prost(string, repeated, tag = "3")]
+    pub unprotected: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreStackRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    /// as in RestoreVolume
+    #[prost(string, tag = "2")]
+    pub at: ::prost::alloc::string::String,
+    /// for the volumes that no member has
+    #[prost(string, tag = "3")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+    #[prost(bool, tag = "5")]
+    pub skips_migrations: bool,
+    /// the backups of the plan that was shown; no other is used
+    #[prost(string, repeated, tag = "6")]
+    pub confirmed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveBackupsRequest {
+    #[prost(string, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RemoveBackupsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub backups: ::prost::alloc::vec::Vec<StoredBackup>,
+    #[prost(string, repeated, tag = "2")]
+    pub unreadable: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// From a client to a manager.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1827,6 +1919,12 @@ pub struct ReplaceNode {
     pub skips_migrations: bool,
     #[prost(bool, tag = "5")]
     pub skips_data: bool,
+    /// as in RestoreVolume; at most one for each stack
+    #[prost(string, repeated, tag = "6")]
+    pub at: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// instead of failing if the operator has to choose a backup
+    #[prost(bool, tag = "7")]
+    pub leaves_undecided: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RestorePlan {
@@ -1867,6 +1965,9 @@ pub struct RestorePlan {
     /// gossip still reaches the node that is replaced
     #[prost(bool, tag = "12")]
     pub is_old_alive: bool,
+    /// the volumes that tasks need, and whose backup the operator has to choose
+    #[prost(string, repeated, tag = "13")]
+    pub undecided: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PlannedRestore {
@@ -1883,6 +1984,12 @@ pub struct PlannedRestore {
     /// before this request
     #[prost(bool, tag = "4")]
     pub has_begun: bool,
+    /// of the node that gets the data
+    #[prost(string, tag = "5")]
+    pub hostname: ::prost::alloc::string::String,
+    /// the backup to try if this one is damaged
+    #[prost(string, tag = "6")]
+    pub earlier: ::prost::alloc::string::String,
 }
 /// Waits for the restores, and then until the services are up.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1904,6 +2011,9 @@ pub struct RestoreProgress {
     >,
     #[prost(bool, tag = "3")]
     pub is_scheduling_paused: bool,
+    /// the IDs of the restores that have failed
+    #[prost(string, repeated, tag = "4")]
+    pub failed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// From a manager to a node.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1930,7 +2040,8 @@ pub mod node_backup_request {
         CheckFetch(super::CheckFetch),
     }
 }
-/// The node sends the StoredBackup, with its ID, pause and sizes.
+/// The node sends the StoredBackup, with its ID, pause and sizes. With `asks_before_upload`, it first sends Proceed once it has its copy,
+/// and waits for the manager's.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CaptureVolumes {
     #[prost(message, optional, tag = "1")]
@@ -1940,6 +2051,9 @@ pub struct CaptureVolumes {
     /// fails instead of pausing a writer
     #[prost(bool, tag = "3")]
     pub needs_idle: bool,
+    /// since feature level 13
+    #[prost(bool, tag = "4")]
+    pub asks_before_upload: bool,
 }
 /// The node sends Proceed once it has verified the files. After the manager's Proceed, it locks the volumes and sends KeptVolumes.
 /// After another Proceed, it replaces their contents.
@@ -1979,6 +2093,38 @@ pub struct CheckFetch {
     pub bytes: u64,
     #[prost(uint64, tag = "3")]
     pub hole_bytes: u64,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum BackupReason {
+    Unspecified = 0,
+    Schedule = 1,
+    Manual = 2,
+    Release = 3,
+}
+impl BackupReason {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "BACKUP_REASON_UNSPECIFIED",
+            Self::Schedule => "BACKUP_REASON_SCHEDULE",
+            Self::Manual => "BACKUP_REASON_MANUAL",
+            Self::Release => "BACKUP_REASON_RELEASE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "BACKUP_REASON_UNSPECIFIED" => Some(Self::Unspecified),
+            "BACKUP_REASON_SCHEDULE" => Some(Self::Schedule),
+            "BACKUP_REASON_MANUAL" => Some(Self::Manual),
+            "BACKUP_REASON_RELEASE" => Some(Self::Release),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -6525,6 +6671,19 @@ pub struct ReleaseProgress {
     /// they lack the login that this failed release had for them
     #[prost(string, repeated, tag = "4")]
     pub opened_routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// absent if the release needs none
+    #[prost(message, optional, tag = "5")]
+    pub restore_point: ::core::option::Option<RestorePoint>,
+}
+/// With neither field, the release waits for it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestorePoint {
+    /// for `stack restore --at`
+    #[prost(string, tag = "1")]
+    pub backup: ::prost::alloc::string::String,
+    /// why it lacks some volumes or all
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceProgress {
@@ -9703,6 +9862,77 @@ pub mod control_client {
                 .insert(GrpcMethod::new("swarm.v1.Control", "ForgetVolume"));
             self.inner.unary(req, path, codec).await
         }
+        /// Makes a restore point of a stack, and returns when it is uploaded. This RPC and the next two exist since feature level 13.
+        pub async fn back_up_stack(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BackUpStackRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BackUpStackResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/BackUpStack",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "BackUpStack"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Begins to restore all volumes of a stack. The stream operation FollowRestores shows the progress.
+        pub async fn restore_stack(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreStackRequest>,
+        ) -> std::result::Result<tonic::Response<super::RestorePlan>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/RestoreStack",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "RestoreStack"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn remove_backups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveBackupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveBackupsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/RemoveBackups",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "RemoveBackups"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Returns an encrypted backup: a summary, then the file in pieces of about 1 MiB. The backup is complete only if the
         /// stream ends without an error.
         pub async fn backup(
@@ -10416,6 +10646,26 @@ pub mod control_server {
             request: tonic::Request<super::ForgetVolumeRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ForgetVolumeResponse>,
+            tonic::Status,
+        >;
+        /// Makes a restore point of a stack, and returns when it is uploaded. This RPC and the next two exist since feature level 13.
+        async fn back_up_stack(
+            &self,
+            request: tonic::Request<super::BackUpStackRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BackUpStackResponse>,
+            tonic::Status,
+        >;
+        /// Begins to restore all volumes of a stack. The stream operation FollowRestores shows the progress.
+        async fn restore_stack(
+            &self,
+            request: tonic::Request<super::RestoreStackRequest>,
+        ) -> std::result::Result<tonic::Response<super::RestorePlan>, tonic::Status>;
+        async fn remove_backups(
+            &self,
+            request: tonic::Request<super::RemoveBackupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveBackupsResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the Backup method.
@@ -12999,6 +13249,141 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ForgetVolumeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/BackUpStack" => {
+                    #[allow(non_camel_case_types)]
+                    struct BackUpStackSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::BackUpStackRequest>
+                    for BackUpStackSvc<T> {
+                        type Response = super::BackUpStackResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BackUpStackRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::back_up_stack(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BackUpStackSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/RestoreStack" => {
+                    #[allow(non_camel_case_types)]
+                    struct RestoreStackSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::RestoreStackRequest>
+                    for RestoreStackSvc<T> {
+                        type Response = super::RestorePlan;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RestoreStackRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::restore_stack(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RestoreStackSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/RemoveBackups" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveBackupsSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::RemoveBackupsRequest>
+                    for RemoveBackupsSvc<T> {
+                        type Response = super::RemoveBackupsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveBackupsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::remove_backups(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveBackupsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

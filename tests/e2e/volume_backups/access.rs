@@ -20,6 +20,10 @@ mod slow {
             own.ctl("volume backup shop_data")?.ok()?;
             own.ctl("volume restore shop_data --as shop_drill")?.ok()?;
             own.ctl("volume restore shop_data --as wiki_data")?.refused(&[code::REFUSED])?;
+            own.ctl("stack backup shop")?.ok()?;
+            own.ctl("stack restore shop --yes")?.ok()?;
+            own.ctl(&format!("volume backups --remove {}", backup_ids(manager)?[0]))?
+                .refused(&[code::REFUSED])?;
             own.ctl("update --backups pause")?.refused(&[code::REFUSED])?;
             own.ctl("node replace --yes h2 h1")?.refused(&[code::REFUSED])?;
             ensure!(!own.ctl("volume backups")?.ok()?.contains("cluster state"));
@@ -29,6 +33,9 @@ mod slow {
             let by_id = format!("restore shop_data --as wiki_data --at {}", backup_ids(manager)?[0]);
             for words in ["backup shop_data", "backups shop_data", "restore shop_data", &by_id] {
                 other.ctl(&format!("volume {words}"))?.refused(&[code::NOT_FOUND])?;
+            }
+            for words in ["stack backup shop", "stack restore shop --yes"] {
+                other.ctl(words)?.refused(&[code::NOT_FOUND])?;
             }
             user("viewer", "viewer")?.ctl("volume restore shop_data")?.refused(&[code::REFUSED])?;
 

@@ -193,13 +193,16 @@ mod slow {
             let _cluster = backed_up(w, &files_stack(RARELY, "h1"))?;
             in_database(host, "yes | head -c 90000000 >/data/a")?;
             host.ctl("volume backup shop_data")?.ok()?;
+            in_database(host, "cp /data/a /data/b")?;
             host.ctl("volume restore shop_data")?
                 .refused_naming(&[code::FAILED], &["free disk space", "no volume was changed"])?;
-            in_database(host, "cp /data/a /data/b")?;
             let before = free_mib(host, &disk)?;
             host.ctl("volume backup shop_data")?.refused_naming(&[code::FAILED], &["free disk space"])?;
             ensure!(free_mib(host, &disk)? > before + 80, "the mirror has kept its space");
-            in_database(host, "true").map(drop)
+            in_database(host, "rm /data/b")?;
+            host.ctl("volume backup shop_data")?.ok()?;
+            // This fits only in the place of the mirror.
+            host.ctl("volume restore shop_data")?.ok().map(drop)
         });
     }
 

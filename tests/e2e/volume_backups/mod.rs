@@ -6,6 +6,7 @@ mod drills;
 mod faults;
 mod migrations;
 mod pauses;
+mod restore_points;
 
 use crate::code;
 use crate::services::form;

@@ -12,6 +12,7 @@ const FILLING = 80;
 const FULL = 90;
 /** The worst first. @type {Record<string, [text: string, kind: string] | undefined>} */
 const BACKUP_STATES = {
+  damaged: ['Damaged', 'down'],
   failed: ['Failed', 'down'],
   overdue: ['Overdue', 'down'],
   paused: ['Paused', 'degraded'],
@@ -81,6 +82,9 @@ function gauge(name, percent, note) {
     h('progress', { value, max: 100, 'aria-label': name }));
 }
 
+/** @type {(backup: BackupState) => string} */
+const backupStatus = ({ Status, Damaged }) => Damaged ? 'damaged' : Status;
+
 /** @type {(cluster: Cluster, search: string) => HTMLElement} */
 function backupsCard(cluster, search) {
   const info = cluster.info.Cluster;
@@ -88,8 +92,8 @@ function backupsCard(cluster, search) {
   const volumes = cluster.volumesWhere(({ Status }) => Status !== 'outdated')
     .map(({ Name, Node, Backup }) => ({ name: Name, place: `on ${Node}`, backup: Backup }));
   const all = [...volumes, ...info?.BackupRepository ? [{ name: 'Cluster state', place: '', backup: info.StateBackup }] : []];
-  const entries = matching(all, search, ({ name, place, backup }) => [name, place, backup.Status]);
-  entries.sort((a, b) => order.indexOf(a.backup.Status) - order.indexOf(b.backup.Status));
+  const entries = matching(all, search, ({ name, place, backup }) => [name, place, backupStatus(backup)]);
+  entries.sort((a, b) => order.indexOf(backupStatus(a.backup)) - order.indexOf(backupStatus(b.backup)));
   return card('backups', ['Backups'],
     !info?.BackupRepository && h('p', { class: 'hint' }, 'Nothing is backed up. Set a repository with ', code('swarmctl update --backup-repository'), '.'),
     all.length > 0 && !entries.length && h('p', { class: 'hint' }, 'No volume matches the search.'),
@@ -98,11 +102,14 @@ function backupsCard(cluster, search) {
 }
 
 /** @type {(entry: { name: string, place: string, backup: BackupState }, isCurrent: boolean) => HTMLElement} */
-function backupRow({ name, place, backup: { Status, LastAt, Error } }, isCurrent) {
-  const [text, kind] = BACKUP_STATES[Status] ?? [Status, ''];
+function backupRow({ name, place, backup }, isCurrent) {
+  const { LastAt, Error, VerifiedAt } = backup;
+  const status = backupStatus(backup);
+  const verified = VerifiedAt ? ['verified ', ago(VerifiedAt)] : 'not verified yet';
+  const [text, kind] = BACKUP_STATES[status] ?? [status, ''];
   return h('li', { class: isCurrent && kind },
-    h('p', {}, h('b', {}, name), ' ', h('small', {}, place)),
+    h('p', {}, h('b', {}, name), ' ', h('small', {}, place, place && LastAt && ', ', LastAt && verified)),
     h('p', { class: 'age' }, LastAt ? ago(LastAt) : 'no backup'),
-    h('p', {}, h('span', { class: 'badge' }, isCurrent || Status === 'off' ? text : `Was ${Status}`)),
+    h('p', {}, h('span', { class: 'badge' }, isCurrent || status === 'off' ? text : `Was ${status}`)),
     Error && h('p', { class: 'reason' }, Error));
 }

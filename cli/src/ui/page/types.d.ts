@@ -203,6 +203,8 @@ interface BackupState {
   Status: string;
   LastAt: string;
   Error: string;
+  VerifiedAt: string;
+  Damaged: boolean;
 }
 
 /** `ReleaseRow` */

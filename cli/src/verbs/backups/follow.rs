@@ -1,41 +1,34 @@
 //! Shows the progress of restores, which do not depend on this client.
 
-use crate::client::{DEADLINE, Target, within};
+use crate::client::Target;
 use crate::error::{CliError, exit};
-use crate::signals::Signals;
 use crate::stdio::{print, say};
-use crate::verbs::poller::Poller;
-use std::collections::BTreeMap;
-use std::time::Duration;
+use crate::verbs::progress::{self, Follower};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use swarm_proto::stream::Stream;
 use swarm_proto::v1::{self, backups_request::Action};
 
-/// How long the manager may be unreachable, for example while it restarts.
-const RECONNECT_FOR: Duration = Duration::from_secs(120);
-const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 const CONTINUES: &str = "the restore continues; `swarmctl volume ls` shows it, and `swarmctl volume restore --cancel NAME` ends it";
 
-struct Follower {
+#[derive(Default)]
+struct Restores {
     request: v1::FollowRestores,
     last: v1::RestoreProgress,
     kept: BTreeMap<String, String>,
-    poller: Poller,
 }
 
-/// Returns when the services are up, or false if scheduling is paused.
-pub async fn follow(target: &Target, plan: &v1::RestorePlan) -> Result<bool, CliError> {
+/// Returns when the services are up, or false if scheduling is paused. `retry` gives the command for a restore's earlier backup.
+pub async fn follow(
+    target: &Target,
+    plan: &v1::RestorePlan,
+    retry: impl Fn(&v1::PlannedRestore) -> String,
+) -> Result<bool, CliError> {
     let ids = plan.restores.iter().map(|restore| restore.id.clone()).collect();
-    let mut follower = Follower {
-        request: v1::FollowRestores { ids, services: plan.awaited.clone() },
-        last: v1::RestoreProgress::default(),
-        kept: BTreeMap::new(),
-        poller: Poller::every(RECONNECT_PAUSE),
-    };
-    let mut signals = Signals::catch()?;
-    let result = tokio::select! {
-        result = follower.follow(target) => result,
-        _ = signals.next() => Err(CliError::Reported(exit::INTERRUPTED)),
-    };
-    for (copy, name) in &follower.kept {
+    let request = v1::FollowRestores { ids, services: plan.awaited.clone() };
+    let mut restores = Restores { request, ..Restores::default() };
+    let result = progress::follow(target, &mut restores).await;
+    for (copy, name) in &restores.kept {
         print(&format!(
             "The former data of {name} is kept. To delete it, run `swarmctl volume rm {copy}`.\n"
         ))?;
@@ -43,33 +36,43 @@ pub async fn follow(target: &Target, plan: &v1::RestorePlan) -> Result<bool, Cli
     if result.as_ref().is_err_and(|e| [exit::UNAVAILABLE, exit::INTERRUPTED].contains(&e.exit_code())) {
         say(&format!("note: {CONTINUES}"));
     }
-    result.map(|()| !follower.last.is_scheduling_paused)
+    let failed =
+        plan.restores.iter().filter(|one| restores.last.failed.contains(&one.id) && !one.earlier.is_empty());
+    let helps =
+        BTreeSet::from_iter(failed.map(|one| format!("to try the backup before it, run `{}`", retry(one))));
+    result.map_err(|error| helps.into_iter().fold(error, CliError::with_help))?;
+    Ok(!restores.last.is_scheduling_paused)
+}
+
+/// The command that restores the volumes from their earlier backup.
+pub fn retry_volumes(restore: &v1::PlannedRestore) -> String {
+    let v1::PlannedRestore { hostname, earlier, volumes, .. } = restore;
+    let (name, source) = volumes.first_key_value().map_or(("", ""), |(name, source)| (name, source));
+    let copy = if name == source { String::new() } else { format!(" --as {name}") };
+    format!("swarmctl volume restore {source} --at {earlier} --node {hostname}{copy}")
 }
 
 pub fn note_paused() {
     say("note: no task starts until you run `swarmctl update --scheduling resume`");
 }
 
-impl Follower {
-    async fn follow(&mut self, target: &Target) -> Result<(), CliError> {
-        loop {
-            match self.follow_one_stream(target).await {
-                Err(e) if self.poller.may_retry(&e, RECONNECT_FOR) => self.poller.pause().await,
-                result => return result,
-            }
-        }
+impl Follower for Restores {
+    type Progress = v1::RestoreProgress;
+
+    async fn open(&self, target: &Target) -> Result<Stream, CliError> {
+        super::open(target, Action::Follow(self.request.clone())).await
     }
 
-    async fn follow_one_stream(&mut self, target: &Target) -> Result<(), CliError> {
-        let mut stream = super::open(target, Action::Follow(self.request.clone())).await?;
-        while let Some(progress) = within(DEADLINE, stream.rx.message::<v1::RestoreProgress>()).await? {
-            if !progress.text.is_empty() && progress.text != self.last.text {
-                say(&progress.text);
-            }
-            self.kept.extend(progress.kept.clone());
-            self.last = progress;
-            self.poller.note_progress();
+    fn show(&mut self, progress: v1::RestoreProgress) -> Result<ControlFlow<()>, CliError> {
+        if !progress.text.is_empty() && progress.text != self.last.text {
+            say(&progress.text);
         }
-        Ok(())
+        self.kept.extend(progress.kept.clone());
+        self.last = progress;
+        Ok(ControlFlow::Continue(()))
+    }
+
+    fn has_begun(&self) -> bool {
+        true
     }
 }

@@ -1,10 +1,10 @@
 //! `node replace`, and the part of `restore --repository` that puts this host in the place of the lost ones.
 
 use super::ask;
-use super::follow::{follow, note_paused};
+use super::follow::{follow, note_paused, retry_volumes};
 use crate::args::node::NodeReplaceArgs;
 use crate::client::{Client, Target, call, request_id};
-use crate::error::CliError;
+use crate::error::{CliError, exit};
 use crate::render::backup::restore_plan;
 use crate::stdio::{print, print_warnings, say};
 use crate::verbs::confirm;
@@ -24,8 +24,11 @@ pub async fn run(target: &Target, args: NodeReplaceArgs) -> Result<(), CliError>
         dry_run: true,
         skips_migrations: args.no_migrations,
         skips_data: args.no_restore,
+        at: args.at,
+        leaves_undecided: args.force,
     };
     let plan = show_plan(target, request.clone()).await?;
+    check_named_backups_are_used(&plan, &request.at)?;
     if let Some(doubt) = newer_data(&plan).filter(|_| !args.force) {
         return Err(CliError::Failed(doubt).with_help("to restore the backups anyway, pass `--force`"));
     }
@@ -33,10 +36,7 @@ pub async fn run(target: &Target, args: NodeReplaceArgs) -> Result<(), CliError>
         return Ok(());
     }
     if !args.yes {
-        if !confirm::is_possible() {
-            return Err(CliError::Usage("there is no terminal to ask for confirmation".into())
-                .with_help("pass `--yes`"));
-        }
+        confirm::check_possible()?;
         if !plan.restores.is_empty() {
             say(&format!(
                 "The services lose whatever was written on {} after these backups.",
@@ -54,7 +54,7 @@ pub async fn run(target: &Target, args: NodeReplaceArgs) -> Result<(), CliError>
     let sites = Sites::of_node(&Client::connect(target).await?, &request.old).await;
     let plan = ask(target, Action::Replace(v1::ReplaceNode { dry_run: false, ..request })).await?;
     sites.iter().for_each(Sites::note_removal);
-    if !follow(target, &plan).await? {
+    if !follow(target, &plan, retry_volumes).await? {
         note_paused();
     }
     print(&format!("{} has replaced {}.\n", plan.hostname, plan.old_hostname))?;
@@ -72,6 +72,23 @@ async fn show_plan(target: &Target, request: v1::ReplaceNode) -> Result<v1::Rest
     print(&restore_plan(&plan, now_ms()))?;
     print_warnings(&plan.warnings);
     Ok(plan)
+}
+
+/// An older manager ignores `--at`.
+fn check_named_backups_are_used(plan: &v1::RestorePlan, ids: &[String]) -> Result<(), CliError> {
+    let is_used = |id: &&String| {
+        plan.restores.iter().flat_map(|restore| &restore.backup).any(|used| used.id.starts_with(*id))
+    };
+    match ids.iter().find(|id| !is_used(id)) {
+        Some(id) => {
+            Err(CliError::Failed(format!("the plan does not use backup {id}, so nothing was replaced"))
+                .with_help(format!(
+                    "name a backup of a volume on {}, and upgrade all managers",
+                    plan.old_hostname
+                )))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Ignores the IDs of the restores, which differ in each plan.
@@ -99,11 +116,17 @@ fn already_present(v1::RestorePlan { hostname, old_hostname, present, .. }: &v1:
     )
 }
 
-pub fn check_nothing_lost(plan: &v1::RestorePlan) -> Result<(), CliError> {
+fn check_nothing_lost(plan: &v1::RestorePlan) -> Result<(), CliError> {
     if !plan.left_out.is_empty() {
         let error = CliError::Failed(format!("tasks are still waiting for {}", plan.left_out.join(", ")));
         return Err(error
             .with_help(format!("run `swarmctl node replace {} NODE` with another node", plan.old_hostname)));
+    }
+    if !plan.undecided.is_empty() {
+        let error =
+            format!("tasks are still waiting for you to choose a backup of {}", plan.undecided.join(", "));
+        let help = format!("run `swarmctl node replace {} {} --at ID`", plan.old_hostname, plan.hostname);
+        return Err(CliError::Failed(error).with_help(help));
     }
     let Some(first) = plan.lost.first() else { return Ok(()) };
     Err(CliError::Failed(format!(
@@ -117,19 +140,17 @@ pub fn check_nothing_lost(plan: &v1::RestorePlan) -> Result<(), CliError> {
     )))
 }
 
-/// Restores the volumes of these nodes on `own`, the only manager of a cluster that was just restored.
-pub async fn take_over(
-    target: &Target,
-    own: &str,
-    lost: &[v1::Node],
-) -> Result<Vec<v1::RestorePlan>, CliError> {
+/// Restores the volumes of these nodes on `own`, the only manager of a cluster that was just restored. A volume that does not return keeps
+/// no other from it, and has its error in the list.
+pub async fn take_over(target: &Target, own: &str, lost: &[v1::Node]) -> Result<Vec<CliError>, CliError> {
     await_engine(&Client::connect(target).await?, own).await?;
-    let mut plans = Vec::new();
+    let mut gaps = Vec::new();
     for node in lost {
         let request = v1::ReplaceNode {
             old: node.id.clone(),
             new: own.to_owned(),
             dry_run: true,
+            leaves_undecided: true,
             ..Default::default()
         };
         let plan = show_plan(target, request.clone()).await?;
@@ -137,10 +158,13 @@ pub async fn take_over(
             return Err(CliError::Failed(already_present(&plan)));
         }
         let plan = ask(target, Action::Replace(v1::ReplaceNode { dry_run: false, ..request })).await?;
-        follow(target, &plan).await?;
-        plans.push(plan);
+        match follow(target, &plan, retry_volumes).await {
+            Err(error) if error.exit_code() != exit::FAILED => return Err(error),
+            result => gaps.extend(result.err()),
+        }
+        gaps.extend(check_nothing_lost(&plan).err());
     }
-    Ok(plans)
+    Ok(gaps)
 }
 
 /// Resumes scheduling, and returns when all services are up.
@@ -153,7 +177,7 @@ pub async fn start_services(target: &Target) -> Result<(), CliError> {
     };
     call(client.control().update_cluster(request)).await?;
     let awaited = client.services("").await?.into_iter().map(|service| service.name).collect();
-    follow(target, &v1::RestorePlan { awaited, ..Default::default() }).await.map(drop)
+    follow(target, &v1::RestorePlan { awaited, ..Default::default() }, retry_volumes).await.map(drop)
 }
 
 async fn await_engine(client: &Client, own: &str) -> Result<(), CliError> {

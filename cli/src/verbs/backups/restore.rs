@@ -1,6 +1,6 @@
 //! `volume restore`: begins or cancels the restore of a volume, and shows its progress.
 
-use super::follow::{follow, note_paused};
+use super::follow::{follow, note_paused, retry_volumes};
 use super::{ask, open};
 use crate::args::volume::VolumeRestoreArgs;
 use crate::client::Target;
@@ -38,7 +38,7 @@ pub async fn run(target: &Target, args: VolumeRestoreArgs) -> Result<(), CliErro
         let at = planned.backup.clone().unwrap_or_default().id;
         plan = ask(target, Action::Restore(v1::RestoreVolume { at, dry_run: false, ..request })).await?;
     }
-    if !follow(target, &plan).await? {
+    if !follow(target, &plan, retry_volumes).await? {
         note_paused();
     }
     let names: Vec<&str> =

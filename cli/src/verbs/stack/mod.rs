@@ -22,6 +22,7 @@ use crate::args::connection::Selection;
 use crate::args::stack::StackCommand;
 use crate::client::Target;
 use crate::error::CliError;
+use crate::verbs::backups;
 
 fn not_found(stack: &str) -> CliError {
     CliError::NotFound(format!("stack \"{stack}\" not found"))
@@ -42,5 +43,7 @@ pub async fn dispatch(selection: &Selection, target: &Target, command: StackComm
         StackCommand::Export(args) => export::run(&args).await,
         StackCommand::Config(args) => read::print_config(&args),
         StackCommand::Promote(args) => promote::run(target, args).await,
+        StackCommand::Backup(args) => backups::stack::back_up(target, args).await,
+        StackCommand::Restore(args) => backups::stack::restore(target, args).await,
     }
 }

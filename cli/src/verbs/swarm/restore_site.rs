@@ -6,8 +6,8 @@ use crate::args::swarm::RestoreArgs;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
 use crate::render::time::Time;
-use crate::stdio::{print, say};
-use crate::verbs::backups::replace::{check_nothing_lost, start_services, take_over};
+use crate::stdio::{print, print_error, say};
+use crate::verbs::backups::replace::{start_services, take_over};
 use crate::verbs::passphrase::{self, PASSPHRASE};
 use std::collections::BTreeSet;
 use swarm_proto::v1::{self, restore_part::Part};
@@ -67,21 +67,27 @@ async fn bring_back(
     if former.len() > 1 && !args.all_lost && !args.drill {
         return print(&next_steps(&client).await?);
     }
-    let plans = take_over(target, &response.node, &former).await;
-    if plans.is_err()
+    let gaps = take_over(target, &response.node, &former).await;
+    if gaps.is_err()
         && !args.drill
         && let Ok(steps) = next_steps(&client).await
     {
         print(&steps)?;
     }
-    let completeness = plans?.iter().try_for_each(check_nothing_lost);
+    let gaps = gaps?;
     if args.drill || !response.still_there.is_empty() {
         print(&format!("No service was started. To start them all, also the jobs, run:\n\n    {RESUME}\n"))?;
-        return completeness;
+        return fail_with_all(gaps);
     }
-    start_services(target).await?;
-    completeness?;
+    let started = start_services(target).await;
+    fail_with_all(started.err().into_iter().chain(gaps).collect())?;
     print("All services are up. Point the DNS records of your sites at this host.\n")
+}
+
+fn fail_with_all(mut errors: Vec<CliError>) -> Result<(), CliError> {
+    let last = errors.pop();
+    errors.iter().for_each(print_error);
+    last.map_or(Ok(()), Err)
 }
 
 async fn former_nodes(client: &Client, own: &str) -> Result<Vec<v1::Node>, CliError> {

@@ -18,7 +18,7 @@ use addresses::full_network;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-pub use backups::{BackupFacts, unprotected_note};
+pub use backups::{BackupFacts, captured_apart_note, unprotected_note};
 use findings::{legacy_finding, no_leader, shared_name, without_session};
 pub use jobs::{JOB_FAILED, JobProblem};
 pub use managers::{ManagerRoundTrip, is_too_far};

@@ -1,12 +1,17 @@
 //! Backups: when a volume is due for one, what the repository holds, and how the last attempts have ended.
 
+mod origin;
 mod repository;
 mod restore;
+mod verification;
 
+pub use origin::{Ancestor, BackupOrigin, BackupReason, Fork, Successors};
 pub use repository::{Repository, RepositoryError, SSH_KEY_VARIABLE, SSH_KNOWN_HOSTS_VARIABLE};
 pub use restore::{RestorePhase, VolumeRestore};
+pub use verification::{RepositoryDamage, Verification};
 
-use crate::{ClusterId, JobSchedule, KeyText, NodeId};
+use crate::{ClusterId, Epoch, JobSchedule, KeyText, NodeId};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -40,6 +45,18 @@ pub struct BackupSettings {
     pub is_paused: bool,
     /// The highest [`Backup::order`] so far.
     pub last_order: u64,
+    /// Lacks the epochs that an older swarmd has ended. Only plans depend on this field and the next, so managers need not agree.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ancestors: Vec<Ancestor>,
+    /// The other epochs of this cluster that an operator has decided against.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub dismissed: BTreeSet<Epoch>,
+    /// Set if they are why the backups are paused. Since `RESTORE_POINTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successors: Option<Successors>,
+    /// Since `RESTORE_POINTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Verification::is_default")]
+    pub verification: Verification,
 }
 
 impl BackupSettings {
@@ -56,11 +73,14 @@ pub struct Backup {
     pub cluster: ClusterId,
     /// When it began. It has every write before this time.
     pub at_ms: u64,
-    /// Like `at_ms`, but higher for each later backup even if a clock was wrong.
+    /// Like `at_ms`, but higher for each later backup even if a clock was wrong. The backups of one restore point share it.
     pub order: u64,
     pub pause_ms: u64,
     /// Captured at one moment. Empty if this is a backup of the cluster's state and images.
     pub volumes: Vec<SavedVolume>,
+    /// `None` if an older swarmd has made it.
+    #[serde(skip)]
+    pub origin: Option<BackupOrigin>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,12 +95,43 @@ pub struct SavedVolume {
     /// The part of `bytes` that took no space on the disk.
     #[serde(default)]
     pub hole_bytes: u64,
+    #[serde(skip)]
+    pub version: DataVersion,
+}
+
+/// The programs that had a volume open. Only the repository records this.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct DataVersion {
+    /// The stack's last release that had succeeded.
+    pub release: Option<u32>,
+    /// By the name of each service that writes to the volume.
+    pub images: BTreeMap<String, String>,
+    /// True if none of those services was up on this data, or a migration was running.
+    pub is_unproven: bool,
+}
+
+/// As restic shows it.
+pub fn short_backup_id(id: &str) -> &str {
+    id.get(..8).unwrap_or(id)
 }
 
 impl Backup {
-    /// As restic shows it.
     pub fn short_id(&self) -> &str {
-        self.id.get(..8).unwrap_or(&self.id)
+        short_backup_id(&self.id)
+    }
+
+    pub fn epoch(&self) -> Option<Epoch> {
+        self.origin.as_ref().map(|origin| origin.epoch)
+    }
+
+    pub fn reason(&self) -> Option<BackupReason> {
+        self.origin.as_ref().map(|origin| origin.reason)
+    }
+
+    /// The part that the replicated state stores.
+    pub fn recorded(&self) -> Self {
+        let plain = |saved: &SavedVolume| SavedVolume { version: DataVersion::default(), ..saved.clone() };
+        Self { origin: None, volumes: self.volumes.iter().map(plain).collect(), ..self.clone() }
     }
 
     pub fn volume(&self, name: &str) -> Option<&SavedVolume> {
@@ -99,6 +150,8 @@ pub enum BackupSubject {
     },
     Pruning,
     Ping,
+    /// Since `RESTORE_POINTS_LEVEL`.
+    Check,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,6 +173,9 @@ pub struct BackupSuccess {
     pub took_ms: u64,
     /// For the cluster's state: differs after each change that is worth another backup.
     pub fingerprint: u64,
+    /// As in [`DataVersion`]. Since `RESTORE_POINTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_unproven: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

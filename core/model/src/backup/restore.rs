@@ -25,6 +25,12 @@ pub struct VolumeRestore {
     pub kept: BTreeMap<String, String>,
     /// The revision of the last change.
     pub revision: Revision,
+    /// The restores of a group stop their tasks together, and none does unless all can. Since `RESTORE_POINTS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<RequestId>,
+    /// True if the current attempt has a verified copy. Only for a member of a group.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_downloaded: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

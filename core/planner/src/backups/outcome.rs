@@ -1,14 +1,55 @@
-//! Decides when a restore gives up, and whether the services have come back.
+//! Decides the next step of a restore, when it gives up, and whether the services have come back.
 
-use super::callers::unaware_caller;
+use super::callers::{obstacle_to_stop, unaware_caller};
 use crate::counts::{count_wanted, finished_slots};
 use crate::prerequisites::{check_prerequisites, count_up};
 use crate::task_result::{GAVE_UP, TaskResult, is_stuck, task_result};
 use crate::waiting::waiting;
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 use swarm_model::{RestorePhase, Service, SlotResult, VolumeRestore};
 use swarm_state::{RestoreStep, State};
+
+/// The next step of an attempt whose node has a verified copy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RestoreAction {
+    /// The text is for operators.
+    Wait(String),
+    Propose(RestoreStep),
+    /// The tasks have exited.
+    Install,
+}
+
+pub fn next_restore_action(state: &State, record: &VolumeRestore, now_ms: u64) -> RestoreAction {
+    let others = state.restore_group(record).filter(|other| other.is_active() && other.id != record.id);
+    let members = Vec::from_iter(others.chain([record]));
+    let is_downloading = |one: &VolumeRestore| one.phase == RestorePhase::Downloading;
+    if record.group.is_some() && !record.is_downloaded {
+        return RestoreAction::Propose(RestoreStep::NoteDownloaded);
+    }
+    if let Some(late) =
+        members.iter().find(|one| one.id != record.id && is_downloading(one) && !one.is_downloaded)
+    {
+        return RestoreAction::Wait(format!("waiting for the download on {}", state.hostname(late.node)));
+    }
+    if is_downloading(record) {
+        let obstacle = members.iter().find_map(|one| obstacle_to_stop(state, one, now_ms));
+        return obstacle.map_or(RestoreAction::Propose(RestoreStep::StopTasks), RestoreAction::Wait);
+    }
+    match members.into_iter().find_map(|one| remaining_user(state, one)) {
+        Some(reason) => RestoreAction::Wait(reason),
+        None => RestoreAction::Install,
+    }
+}
+
+fn remaining_user(state: &State, record: &VolumeRestore) -> Option<String> {
+    if record.phase == RestorePhase::Downloading {
+        return Some(format!("waiting for the tasks on {} to stop", state.hostname(record.node)));
+    }
+    let in_use = record.volumes.keys().find_map(|name| state.check_volume_unused(record.node, name).err());
+    in_use.map(|refusal| refusal.to_string())
+}
 
 /// Downloads, by all leaders together.
 const MAX_ATTEMPTS: u32 = 5;

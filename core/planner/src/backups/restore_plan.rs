@@ -1,22 +1,24 @@
-//! Chooses the backups and the node for a restore, and for the replacement of a lost node.
+//! Plans the restore of one volume, and has the parts that all plans share.
 
+use super::choice::Choice;
+use super::inventory::{Inventory, describe};
 use super::protected::is_needed;
 use super::schedule::is_present;
+use super::versions::version_warnings;
 use crate::obstacle::{mismatch, unavailability};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{
-    BACKUPS_LEVEL, Backup, Id, Node, NodeId, NodeState, REPLACES_LABEL_PREFIX, RequestId, RestorePhase, Role,
-    SavedVolume, VolumeRestore, rfc3339,
-};
-use swarm_state::{Refusal, State, VolumeConflict};
+use swarm_model::{BACKUPS_LEVEL, Backup, Node, NodeId, RequestId, RestorePhase, VolumeRestore};
+use swarm_state::{Refusal, State};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RestoreError {
     NotFound(String),
     Rejected(String),
+    /// The operator has to choose a backup. The text has the choices.
+    Undecided(String),
 }
 
 impl From<Refusal> for RestoreError {
@@ -36,16 +38,25 @@ pub struct RestoreWish<'a> {
     pub new_name: Option<&'a str>,
 }
 
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PlannedRestores {
+    pub restores: Vec<VolumeRestore>,
+    pub warnings: Vec<String>,
+}
+
 pub fn plan_restore(
-    state: &State,
-    backups: &[Backup],
+    inventory: &Inventory<'_>,
     wish: RestoreWish<'_>,
-) -> Result<VolumeRestore, RestoreError> {
+) -> Result<PlannedRestores, RestoreError> {
+    let state = inventory.state;
     let name = wish.name;
     let holder = find_holder(state, wish)?;
-    let backup = match wish.at {
-        Some(id) => with_id(backups.iter().filter(|backup| backup.volume(name).is_some()), id)?,
-        None => latest(state, backups, name, holder).ok_or_else(|| {
+    let Choice { backup, mut warnings } = match wish.at {
+        Some(id) => Choice {
+            backup: inventory.find(id, |backup| backup.volume(name).is_some())?,
+            warnings: Vec::new(),
+        },
+        None => inventory.of_volume(name, holder).latest_unless_newcomer()?.ok_or_else(|| {
             RestoreError::NotFound(format!(
                 "this cluster has no backup of volume {name:?}; `swarmctl volume backups` lists all"
             ))
@@ -56,13 +67,87 @@ pub fn plan_restore(
     if let Some(new_name) = wish.new_name {
         restore.volumes.insert(new_name.into(), name.into());
     } else {
-        let companions =
-            backup.volumes.iter().map(|saved| &saved.name).filter(|name| is_on(state, name, holder));
-        restore.volumes.extend(companions.map(|name| (name.clone(), name.clone())));
+        restore
+            .volumes
+            .extend(companions(state, backup, name, holder).map(|name| (name.clone(), name.clone())));
+        warnings.extend(restore.volumes.keys().flat_map(|name| backup_warnings(inventory, backup, name)));
     }
-    state.check_restore(&restore)?;
-    let obstacle = obstacles(state, &restore, node).next().filter(|_| holder != Some(node.id));
-    obstacle.map_or(Ok(restore), |obstacle| Err(RestoreError::Rejected(obstacle)))
+    check_possible(state, &restore, node)?;
+    let restores = Vec::from([restore]);
+    warnings.extend(left_newer_warnings(state, &restores));
+    Ok(PlannedRestores { restores, warnings })
+}
+
+/// The volumes of the backup that tasks mount together with `name`. If that does not exist, all that do not.
+pub(super) fn companions<'b>(
+    state: &'b State,
+    backup: &'b Backup,
+    name: &str,
+    holder: Option<NodeId>,
+) -> impl Iterator<Item = &'b String> + use<'b> {
+    let tied = holder.map(|holder| state.volumes_tied_to(holder, name));
+    let names = backup.volumes.iter().map(|saved| &saved.name);
+    names.filter(move |name| {
+        is_on(state, name, holder) && tied.as_ref().is_none_or(|tied| tied.contains(*name))
+    })
+}
+
+pub(super) fn check_possible(
+    state: &State,
+    restore: &VolumeRestore,
+    node: &Node,
+) -> Result<(), RestoreError> {
+    state.check_restore(restore)?;
+    let obstacle = obstacles(state, restore, node).next().filter(|_| restore.holder != Some(node.id));
+    obstacle.map_or(Ok(()), |obstacle| Err(RestoreError::Rejected(obstacle)))
+}
+
+/// What is wrong with this backup itself, whoever has chosen it.
+pub(super) fn backup_warnings(inventory: &Inventory<'_>, backup: &Backup, name: &str) -> Vec<String> {
+    let mut warnings = version_warnings(inventory.state, backup, name);
+    if inventory.is_damaged(backup) {
+        warnings.push(format!("backup {} is damaged, so its restore will probably fail", backup.short_id()));
+    }
+    warnings
+}
+
+/// Names the other volumes of the stacks, whose data may refer to what the restored ones no longer have.
+pub(super) fn left_newer_warnings(state: &State, restores: &[VolumeRestore]) -> Vec<String> {
+    let mut by_stack = BTreeMap::new();
+    for restore in restores {
+        let in_place = restore.volumes.iter().filter(|(name, source)| name == source);
+        let stacks = in_place.filter_map(|(name, _)| restore.backup.volume(name)?.stack.as_deref());
+        by_stack.extend(stacks.map(|stack| (stack, &restore.backup)));
+    }
+    by_stack
+        .into_iter()
+        .filter_map(|(stack, backup)| left_newer_warning(state, restores, stack, backup))
+        .collect()
+}
+
+fn left_newer_warning(
+    state: &State,
+    restores: &[VolumeRestore],
+    stack: &str,
+    backup: &Backup,
+) -> Option<String> {
+    let is_restored = |name: &String| restores.iter().any(|restore| restore.volumes.contains_key(name));
+    let left = state.volumes().filter(|volume| {
+        volume.stack.as_deref() == Some(stack)
+            && volume.has_data
+            && is_present(state, volume.node)
+            && is_needed(state, volume)
+    });
+    let names = BTreeSet::from_iter(left.map(|volume| &volume.name).filter(|name| !is_restored(name)));
+    let names = Vec::from_iter(names.into_iter().map(String::as_str));
+    (!names.is_empty()).then(|| {
+        format!(
+            "the current data of {} may not match backup {}; `swarmctl stack restore {stack} --at {}` restores the stack as a whole",
+            names.join(", "),
+            describe(backup),
+            backup.short_id()
+        )
+    })
 }
 
 /// The node whose copy the operator means. `None` if the cluster has no such volume.
@@ -81,7 +166,7 @@ fn find_holder(state: &State, wish: RestoreWish<'_>) -> Result<Option<NodeId>, R
     )))
 }
 
-fn choose_node<'s>(
+pub(super) fn choose_node<'s>(
     state: &'s State,
     wish: RestoreWish<'_>,
     holder: Option<NodeId>,
@@ -104,7 +189,7 @@ fn choose_node<'s>(
     }
 }
 
-fn able_node(state: &State, id: NodeId) -> Result<&Node, RestoreError> {
+pub(super) fn able_node(state: &State, id: NodeId) -> Result<&Node, RestoreError> {
     let host = state.hostname(id);
     match state.node(&id).filter(|_| is_present(state, id)) {
         None => Err(RestoreError::Rejected(format!("{host} or its Docker engine is not responding"))),
@@ -115,80 +200,8 @@ fn able_node(state: &State, id: NodeId) -> Result<&Node, RestoreError> {
     }
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Replacement {
-    pub restores: Vec<VolumeRestore>,
-    /// The volumes that tasks need, and that have no backup.
-    pub lost: BTreeSet<String>,
-    /// The volumes that need another node, because this one has a replica's volume of the same name.
-    pub left_out: BTreeSet<String>,
-    pub warnings: Vec<String>,
-}
-
-/// Leaves out the volumes that are being restored already, so the command can be repeated.
-pub fn plan_replacement(
-    state: &State,
-    backups: &[Backup],
-    old: NodeId,
-    new: NodeId,
-    random: &mut dyn FnMut() -> [u8; 16],
-) -> Result<Replacement, RestoreError> {
-    if state.node(&old).is_some_and(|old| old.status.state == NodeState::Ready) {
-        return Err(Refusal::from(VolumeConflict::NotLost(state.hostname(old))).into());
-    }
-    let successor = state.as_successor(able_node(state, new)?, old);
-    let warnings = state.node(&old).map(|old| not_inherited(old, &successor)).unwrap_or_default();
-    let mut plan = Replacement { warnings, ..Replacement::default() };
-    let mut by_backup: BTreeMap<&str, VolumeRestore> = BTreeMap::new();
-    for volume in
-        state.volumes().filter(|volume| volume.node == old && state.restore_at(old, &volume.name).is_none())
-    {
-        let name = &volume.name;
-        if let Some(backup) = latest(state, backups, name, Some(old)) {
-            let empty = new_restore(Id::from_random(random()), backup, new, Some(old));
-            by_backup.entry(&backup.id).or_insert(empty).volumes.insert(name.clone(), name.clone());
-        } else if is_needed(state, volume) {
-            plan.lost.insert(name.clone());
-        }
-    }
-    for restore in by_backup.into_values() {
-        if restore.volumes.keys().any(|name| is_on(state, name, Some(new))) {
-            plan.left_out.extend(restore.volumes.into_keys());
-            continue;
-        }
-        state.check_restore(&restore)?;
-        let mut obstacles = obstacles(state, &restore, &successor);
-        // A restored cluster may have no other node yet, and its data comes first.
-        if !state.is_scheduling_paused()
-            && let Some(obstacle) = obstacles.next()
-        {
-            return Err(RestoreError::Rejected(obstacle));
-        }
-        plan.warnings.extend(obstacles);
-        plan.restores.push(restore);
-    }
-    Ok(plan)
-}
-
-fn not_inherited(old: &Node, successor: &Node) -> Vec<String> {
-    let host = &successor.hostname;
-    let differing = old.labels.iter().filter(|(key, value)| {
-        !key.starts_with(REPLACES_LABEL_PREFIX) && successor.labels.get(*key) != Some(value)
-    });
-    let mut warnings: Vec<String> =
-        differing.map(|(key, _)| format!("{host} keeps its own value of the label {key:?}")).collect();
-    let is_back = successor.role == Role::Manager && *host == old.hostname;
-    if old.role == Role::Manager && !is_back {
-        warnings.push(format!(
-            "{} was a manager; give the cluster another with `swarmctl host add --role manager` or `swarmctl node promote NODE`",
-            old.hostname
-        ));
-    }
-    warnings
-}
-
 /// Why services could not use the volumes on this node.
-fn obstacles(state: &State, restore: &VolumeRestore, node: &Node) -> alloc::vec::IntoIter<String> {
+pub(super) fn obstacles(state: &State, restore: &VolumeRestore, node: &Node) -> alloc::vec::IntoIter<String> {
     let mut found = Vec::new();
     for service in state.restore_users(restore) {
         if let Some(obstacle) = unavailability(node).or_else(|| mismatch(state, &service.spec, node)) {
@@ -202,95 +215,25 @@ fn obstacles(state: &State, restore: &VolumeRestore, node: &Node) -> alloc::vec:
     found.into_iter()
 }
 
-/// The latest backup may be one of data that was already deleted.
-pub fn shrinkage_warnings(backups: &[Backup], latest: &Backup) -> Vec<String> {
-    latest.volumes.iter().filter_map(|saved| shrinkage_warning(backups, latest, saved)).collect()
-}
-
-fn shrinkage_warning(backups: &[Backup], latest: &Backup, saved: &SavedVolume) -> Option<String> {
-    let is_larger = |earlier: &SavedVolume| earlier.slot == saved.slot && earlier.bytes / 2 > saved.bytes;
-    let own = backups.iter().filter(|backup| backup.cluster == latest.cluster);
-    let larger = own.filter(|backup| backup.volume(&saved.name).is_some_and(is_larger));
-    let id = larger.max_by_key(|backup| backup.order)?.short_id();
-    let name = &saved.name;
-    Some(format!(
-        "{name} was more than twice as large in backup {id}; `swarmctl volume restore {name} --at {id}` restores that one"
-    ))
-}
-
-/// The backup of a cluster's state with this ID, or else the latest one of the only cluster in the repository.
-pub fn choose_state_backup<'b>(backups: &'b [Backup], at: Option<&str>) -> Result<&'b Backup, RestoreError> {
-    let mut of_states: Vec<&Backup> = backups.iter().filter(|backup| backup.volumes.is_empty()).collect();
-    if let Some(id) = at {
-        return with_id(of_states.into_iter(), id);
-    }
-    of_states.sort_by_key(|backup| backup.order);
-    let latest: BTreeMap<_, _> = of_states.into_iter().map(|backup| (backup.cluster, backup)).collect();
-    let describe = |backup: &&Backup| {
-        format!(
-            "for cluster {} as of {}, pass `--at {}`",
-            backup.cluster,
-            rfc3339(backup.at_ms),
-            backup.short_id()
-        )
-    };
-    match latest.into_values().collect::<Vec<_>>().as_slice() {
-        [] => Err(RestoreError::NotFound("the repository has no backup of a cluster".into())),
-        [only] => Ok(only),
-        several => {
-            let choices: Vec<String> = several.iter().map(describe).collect();
-            Err(RestoreError::Rejected(format!(
-                "the repository has backups of several clusters; {}",
-                choices.join("; ")
-            )))
-        }
-    }
-}
-
-fn with_id<'b>(backups: impl Iterator<Item = &'b Backup>, id: &str) -> Result<&'b Backup, RestoreError> {
-    match backups.filter(|backup| backup.id.starts_with(id)).collect::<Vec<_>>().as_slice() {
-        [only] => Ok(only),
-        [] => Err(RestoreError::NotFound(format!(
-            "no backup of this data has the ID {id:?}; `swarmctl volume backups` lists the IDs"
-        ))),
-        _ => Err(RestoreError::Rejected(format!(
-            "the IDs of several backups begin with {id:?}; give more of it"
-        ))),
-    }
-}
-
-/// This cluster's newest backup of the copy on `holder`. Another replica's data is never a substitute.
-fn latest<'b>(
-    state: &State,
-    backups: &'b [Backup],
-    name: &str,
-    holder: Option<NodeId>,
-) -> Option<&'b Backup> {
-    let cluster = state.cluster()?.id;
-    let records = state.volumes_named(name).filter(|volume| Some(volume.node) == holder);
-    let mut slots: BTreeSet<u32> = records.map(|volume| volume.slot.max(1)).collect();
-    let own = backups.iter().filter(|backup| backup.cluster == cluster);
-    if slots.is_empty() {
-        slots.extend(own.clone().filter_map(|backup| Some(backup.volume(name)?.slot)).min());
-    }
-    own.filter(|backup| backup.volume(name).is_some_and(|saved| slots.contains(&saved.slot)))
-        .max_by_key(|backup| backup.order)
-}
-
 fn holders(state: &State, name: &str) -> BTreeSet<NodeId> {
     state.volumes_named(name).map(|volume| volume.node).collect()
 }
 
 /// For no holder, true if the volume does not exist.
-fn is_on(state: &State, name: &str, holder: Option<NodeId>) -> bool {
+pub(super) fn is_on(state: &State, name: &str, holder: Option<NodeId>) -> bool {
     let holders = holders(state, name);
     holder.map_or(holders.is_empty(), |holder| holders.contains(&holder))
 }
 
-fn new_restore(id: RequestId, backup: &Backup, node: NodeId, holder: Option<NodeId>) -> VolumeRestore {
+pub(super) fn new_restore(
+    id: RequestId,
+    backup: &Backup,
+    node: NodeId,
+    holder: Option<NodeId>,
+) -> VolumeRestore {
     VolumeRestore {
         id,
-        backup: backup.clone(),
+        backup: backup.recorded(),
         volumes: BTreeMap::new(),
         node,
         holder,
@@ -300,5 +243,7 @@ fn new_restore(id: RequestId, backup: &Backup, node: NodeId, holder: Option<Node
         last_error: String::new(),
         kept: BTreeMap::new(),
         revision: 0,
+        group: None,
+        is_downloaded: false,
     }
 }

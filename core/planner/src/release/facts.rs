@@ -1,6 +1,7 @@
 //! Reads the facts for a release from the replicated state.
 
 use crate::backend_wait::failed_backend;
+use crate::backups::awaited_captures;
 use crate::counts::{count_wanted, finished_slots};
 use crate::obstacle::WaitCause;
 use crate::presence::{Presence, is_status_stale};
@@ -18,6 +19,7 @@ use swarm_state::State;
 pub fn stack_facts(state: &State, stack: &str, run: &ReleaseRun, now_ms: u64) -> StackFacts {
     let mut facts = StackFacts {
         is_scheduling_paused: state.is_scheduling_paused(),
+        awaits_restore_point: !awaited_captures(state, stack).is_empty(),
         behind_on_logins: state
             .nodes_behind_on_logins(stack)
             .iter()

@@ -9,15 +9,19 @@ pub use facts::stack_facts;
 use crate::revival::revival;
 use crate::timers::Now;
 use alloc::boxed::Box;
+use alloc::format;
 use alloc::string::ToString;
 use alloc::vec::Vec;
-use swarm_model::{ReleaseRun, ReleaseStep, ReleaseWait, Reversal, StoredSpec};
+use swarm_model::{ReleaseResult, ReleaseRun, ReleaseStep, ReleaseWait, Reversal, StoredSpec};
 use swarm_release::{Action, Next, Patience, after_rejection, next};
 use swarm_services::same_container_versions;
 use swarm_state::{
     AdvanceRelease, Command, Refusal, ReleasePart, RunStep, ServiceChange, Stage, State, UpdateService,
     reversal_command,
 };
+
+/// How long a release waits for its restore point. An upload that has begun continues afterward.
+const RESTORE_POINT_MS: u64 = 3 * 60_000;
 
 /// Checks that the user of a release may still propose a command.
 pub type Admit<'a> = &'a dyn Fn(&Command) -> bool;
@@ -34,13 +38,16 @@ pub fn plan_release(
     let Some(open) = OpenRelease::of(state, stack) else { return Vec::new() };
     let facts = stack_facts(state, stack, open.run, now.wall_ms);
     let changes = match next(&open.run.steps, &facts, patience, now.steady_ms) {
+        _ if facts.awaits_restore_point && patience.age_ms() >= RESTORE_POINT_MS => {
+            Vec::from([RunStep::SkipRestorePoint])
+        }
         Next::Act(actions) => {
             let changes = actions.into_iter().filter_map(|action| open.change_for(action, admit));
             open.set_wait(None).into_iter().chain(changes).collect()
         }
         Next::Watch => Vec::from_iter(open.set_wait(None)),
         Next::Wait(wait) => Vec::from_iter(open.set_wait(Some(wait))),
-        Next::End(result) => Vec::from([RunStep::End(result)]),
+        Next::End(result) => Vec::from([RunStep::End(open.with_restore_point(result))]),
     };
     changes
         .into_iter()
@@ -80,6 +87,16 @@ impl<'s> OpenRelease<'s> {
 
     fn set_wait(&self, wait: Option<ReleaseWait>) -> Option<RunStep> {
         (self.run.wait != wait).then_some(RunStep::Wait(wait))
+    }
+
+    /// The history and the events name it too. It comes first, because a long error is cut.
+    fn with_restore_point(&self, result: ReleaseResult) -> ReleaseResult {
+        match (result, self.run.restore_point.as_ref().and_then(|point| point.backup.as_ref())) {
+            (ReleaseResult::Failed(error), Some(id)) => {
+                ReleaseResult::Failed(format!("after restore point {id}: {error}"))
+            }
+            (result, _) => result,
+        }
     }
 
     fn change_for(&self, action: Action, admit: Admit<'_>) -> Option<RunStep> {

@@ -10,7 +10,7 @@ use swarm_model::{
 };
 use swarm_state::{BackupChange, ChangeHistory, HistoryChange, NewRelease, ReleasePart, RestoreStep};
 
-const HOUR_MS: u64 = 60 * MINUTE_MS;
+pub(super) const HOUR_MS: u64 = 60 * MINUTE_MS;
 
 fn protected(mut spec: StoredSpec) -> StoredSpec {
     let policy = swarm_services::read_backup_policy("@hourly").unwrap();
@@ -18,12 +18,12 @@ fn protected(mut spec: StoredSpec) -> StoredSpec {
     spec
 }
 
-fn location() -> KeyText {
+pub(super) fn location() -> KeyText {
     KeyText("/srv".into())
 }
 
 /// Service 1 is pinned to h2, and has the volume `data`.
-fn database() -> Cluster {
+pub(super) fn database() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.accept(BackupChange::SetRepository(Some(Repository {
         location: location(),
@@ -40,22 +40,23 @@ fn hooked(image: &str) -> StoredSpec {
     read(image, hook, r#"{"Replicated": {"Replicas": 1}}"#, mount)
 }
 
-fn data() -> BackupSubject {
+pub(super) fn data() -> BackupSubject {
     BackupSubject::Volume { name: "data".into(), node: id(2) }
 }
 
-fn wish() -> RestoreWish<'static> {
+pub(super) fn wish() -> RestoreWish<'static> {
     RestoreWish { id: id(7), name: "data", node: None, at: None, new_name: None }
 }
 
 impl Cluster {
-    fn accept(&mut self, change: BackupChange) {
+    pub(super) fn accept(&mut self, change: BackupChange) {
         assert_eq!(self.ask(change.into()), Reply::Done);
     }
 
-    fn note_backups(&mut self, subjects: &[BackupSubject], result: Result<(), &str>) {
+    pub(super) fn note_backups(&mut self, subjects: &[BackupSubject], result: Result<(), &str>) {
         let success = BackupSuccess {
             at_ms: self.now_ms,
+            order: next_order(&self.state, self.now_ms),
             fingerprint: state_fingerprint(&self.state),
             ..Default::default()
         };
@@ -63,19 +64,29 @@ impl Cluster {
         self.accept(BackupChange::Note { location: location(), subjects: subjects.to_vec(), result });
     }
 
-    fn is_data_due_in(&self, ms: u64) -> bool {
-        let due = due_duties(&self.state, &[BackupDuty::Cluster], self.now_ms + ms);
+    pub(super) fn is_data_due_in(&self, ms: u64) -> bool {
+        let due = due_duties(&self.state, &[BackupDuty::Cluster, BackupDuty::Check], self.now_ms + ms);
         matches!(due.as_slice(), [BackupDuty::Volumes(_)])
     }
 
-    fn backup(&self, at_ms: u64, volumes: &[(&str, u32)]) -> Backup {
+    pub(super) fn backup(&self, at_ms: u64, volumes: &[(&str, u32)]) -> Backup {
         let saved =
             volumes.iter().map(|&(name, slot)| SavedVolume { name: name.into(), slot, ..Default::default() });
-        let cluster = self.state.cluster().unwrap().id;
-        Backup { id: at_ms.to_string(), cluster, at_ms, order: at_ms, pause_ms: 0, volumes: saved.collect() }
+        let draft = draft(&self.state, BackupReason::Schedule, at_ms).unwrap();
+        Backup { id: at_ms.to_string(), order: at_ms, volumes: saved.collect(), ..draft }
     }
 
-    fn advance_restore(&mut self, record: &VolumeRestore, step: RestoreStep) -> Reply {
+    fn restore_of(&self, at_ms: u64, wish: RestoreWish<'_>) -> VolumeRestore {
+        let all = [self.backup(at_ms, &[("data", 1)])];
+        plan_restore(&Inventory::new(&self.state, &all, 0), wish).unwrap().restores.remove(0)
+    }
+
+    fn replacement_of_h2(&self, all: &[Backup]) -> Result<Replacement, RestoreError> {
+        let wish = ReplacementWish { old: id(2), new: id(3), at: &[] };
+        plan_replacement(&Inventory::new(&self.state, all, 0), wish, &mut || [7; 16])
+    }
+
+    pub(super) fn advance_restore(&mut self, record: &VolumeRestore, step: RestoreStep) -> Reply {
         self.ask(BackupChange::AdvanceRestore { id: record.id, attempt: 0, step }.into())
     }
 
@@ -120,30 +131,15 @@ fn backups_that_stop_become_overdue_and_end_the_ping() {
 }
 
 #[test]
-fn retention_counts_each_cluster_and_volume_by_itself() {
-    let cluster = Cluster::new();
-    let mut all: Vec<Backup> =
-        (1..24 * 70).map(|hour| cluster.backup(hour * HOUR_MS, &[("data", 1)])).collect();
-    all.push(cluster.backup(1, &[("data", 1), ("removed", 1)]));
-    all.push(cluster.backup(2, &[("data", 2)]));
-    all.push(cluster.backup(3, &[]));
-    all.push(Backup { cluster: id(999), ..cluster.backup(4, &[("data", 1)]) });
-    let expired = expired_backups(&all, all[0].cluster);
-    assert!(expired.iter().all(|backup| backup.at_ms > 4));
-    // The last day's hours, 13 earlier days, and 6 earlier weeks.
-    assert_eq!(all.len() - expired.len(), 4 + 24 + 13 + 6);
-}
-
-#[test]
 fn pinned_service_follows_its_own_latest_backup_to_the_replacement() {
     let mut cluster = database();
     let foreign = Backup { cluster: id(999), ..cluster.backup(9, &[("data", 1)]) };
     let of_wrong_clock = Backup { order: 1, ..cluster.backup(99, &[("data", 1)]) };
     let all = [of_wrong_clock, cluster.backup(2, &[("data", 1)]), cluster.backup(3, &[("data", 2)]), foreign];
-    let plan = |cluster: &Cluster, all| plan_replacement(&cluster.state, all, id(2), id(3), &mut || [7; 16]);
+    let plan = |cluster: &Cluster, all| cluster.replacement_of_h2(all);
     assert!(plan(&cluster, &all[..]).is_err());
     cluster.lose(2);
-    assert_eq!(plan(&cluster, &all[2..]).unwrap().lost, ["data".to_string()].into());
+    assert_eq!(plan(&cluster, &all[2..3]).unwrap().lost, ["data".to_string()].into());
     let restores = plan(&cluster, &all[..]).unwrap().restores;
     assert_eq!(restores[0].backup.id, "2");
     cluster.accept(BackupChange::ReplaceNode { old: id(2), new: id(3), restores: restores.clone() });
@@ -156,9 +152,9 @@ fn pinned_service_follows_its_own_latest_backup_to_the_replacement() {
 #[test]
 fn restore_waits_for_exits_and_rejects_an_earlier_attempt() {
     let mut cluster = database();
-    let record = plan_restore(&cluster.state, &[cluster.backup(1, &[("data", 1)])], wish()).unwrap();
+    let record = cluster.restore_of(1, wish());
     let running = cluster.ids();
-    cluster.accept(BackupChange::BeginRestore(record.clone()));
+    cluster.accept(BackupChange::BeginRestore(record.clone().into()));
     cluster.settle();
     assert_eq!(cluster.ids(), running);
     let install = RestoreStep::Install { kept: BTreeMap::new() };
@@ -177,8 +173,8 @@ fn restore_waits_for_exits_and_rejects_an_earlier_attempt() {
 #[test]
 fn hook_runs_again_before_a_task_sees_restored_data() {
     let mut cluster = Cluster::serving(hooked("v1"));
-    let record = plan_restore(&cluster.state, &[cluster.backup(1, &[("data", 1)])], wish()).unwrap();
-    cluster.accept(BackupChange::BeginRestore(record.clone()));
+    let record = cluster.restore_of(1, wish());
+    cluster.accept(BackupChange::BeginRestore(record.clone().into()));
     cluster.complete_restore(&record);
     assert_eq!(cluster.images(), "");
     assert_eq!(cluster.pass_hook(), 1);
@@ -234,9 +230,9 @@ fn restore_without_migrations_is_the_way_out_if_every_hook_fails() {
 fn restored(mut cluster: Cluster, skips_migrations: bool) -> Cluster {
     let first = cluster.state.volumes_named("data").find(|volume| volume.slot == 1).unwrap();
     let wish = RestoreWish { id: id(cluster.now_ms), node: Some(first.node), ..wish() };
-    let record = plan_restore(&cluster.state, &[cluster.backup(1, &[("data", 1)])], wish).unwrap();
+    let record = cluster.restore_of(1, wish);
     let record = swarm_model::VolumeRestore { skips_migrations, ..record };
-    cluster.accept(BackupChange::BeginRestore(record.clone()));
+    cluster.accept(BackupChange::BeginRestore(record.clone().into()));
     for step in [RestoreStep::StopTasks, RestoreStep::Install { kept: BTreeMap::new() }, RestoreStep::Finish]
     {
         cluster.run_for(MINUTE_MS);
@@ -317,7 +313,7 @@ fn older_hook_runs_only_on_data_from_before_the_newer_one() {
     cluster.change(1, ServiceChange::Back);
     cluster.run_for(MINUTE_MS);
     for (at_ms, runs) in [(before_ms, 1), (cluster.now_ms, 0)] {
-        let record = plan_restore(&cluster.state, &[cluster.backup(at_ms, &[("data", 1)])], wish()).unwrap();
+        let record = cluster.restore_of(at_ms, wish());
         assert_eq!(cluster.state.migrations_after(&record).repeated.len(), runs);
     }
 }
@@ -385,7 +381,7 @@ fn restore_waits_for_the_daemon_of_a_node_that_forwards_to_it() {
     let mut cluster = Cluster::new();
     cluster.create(1, published(constrained(with_volume("db", 1, "data"), "node.hostname == h2")));
     cluster.settle();
-    let record = plan_restore(&cluster.state, &[cluster.backup(1, &[("data", 1)])], wish()).unwrap();
+    let record = cluster.restore_of(1, wish());
     cluster.begin_grace(3);
     let obstacle = |after_ms| obstacle_to_stop(&cluster.state, &record, cluster.now_ms + after_ms);
     let service = |after_ms| comeback(&cluster.state, &cluster.service(1), cluster.now_ms + after_ms);
@@ -408,18 +404,6 @@ fn volume_of_another_replica_does_not_block_the_replacement() {
     let slot = cluster.state.volumes_named("own").find(|volume| volume.node == id(2)).unwrap().slot;
     cluster.lose(2);
     let all = [cluster.backup(1, &[("data", 1)]), cluster.backup(2, &[("own", slot)])];
-    let plan = plan_replacement(&cluster.state, &all, id(2), id(3), &mut || [7; 16]).unwrap();
+    let plan = cluster.replacement_of_h2(&all).unwrap();
     assert_eq!((plan.restores.len(), plan.left_out), (1, ["own".to_string()].into()));
-}
-
-#[test]
-fn latest_backup_that_has_shrunk_names_the_last_large_one() {
-    let cluster = database();
-    let mut backups = [1, 2, 3].map(|at_ms| cluster.backup(at_ms, &[("data", 1)]));
-    for (backup, bytes) in backups.iter_mut().zip([100, 90, 10]) {
-        backup.volumes[0].bytes = bytes;
-    }
-    let warnings = crate::backups::shrinkage_warnings(&backups, &backups[2]);
-    assert!(warnings[0].contains(&alloc::format!("--at {}`", backups[1].short_id())), "{warnings:?}");
-    assert!(crate::backups::shrinkage_warnings(&backups[..2], &backups[1]).is_empty());
 }

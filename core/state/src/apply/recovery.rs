@@ -14,7 +14,7 @@ const SUPERSEDED: &str = "was a manager before the cluster was recovered without
 /// Managers and workers that were left behind see the new epoch when they connect to this cluster. So do other managers with which
 /// the cluster was continued separately.
 pub fn replace_managers(step: &mut Step<'_>, replace: &ReplaceManagers) -> Result<Reply, Refusal> {
-    let ReplaceManagers { survivor, manager, random } = replace;
+    let ReplaceManagers { survivor, manager, random, fork } = replace;
     if survivor.role != Role::Manager {
         return Err(Refusal::NotAManager(survivor.node));
     }
@@ -24,6 +24,9 @@ pub fn replace_managers(step: &mut Step<'_>, replace: &ReplaceManagers) -> Resul
     }
     demote_others(step, survivor.node);
     mark_others_unknown(step, survivor.node);
+    if let Some(fork) = fork {
+        backups::note_fork(step, fork);
+    }
     if let Some(cluster) = &mut step.state.tables.cluster {
         let cluster = Arc::make_mut(cluster);
         cluster.set_lineage(cluster.lineage().after_recovery(*random));

@@ -1,10 +1,14 @@
 //! The commands of backups and restores. The rules are in `apply/backups`.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
-use swarm_model::{BackupSubject, BackupSuccess, KeyText, NodeId, Repository, RequestId, VolumeRestore};
+use swarm_model::{
+    BACKUPS_LEVEL, BackupSubject, BackupSuccess, KeyText, NodeId, RESTORE_POINTS_LEVEL, Repository,
+    RepositoryDamage, RequestId, RestorePoint, Successors, VolumeRestore,
+};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupChange {
@@ -19,7 +23,7 @@ pub enum BackupChange {
     },
     /// From the leader: these volumes need no more backups, and their mirrors are gone.
     Forget(Vec<BackupSubject>),
-    BeginRestore(VolumeRestore),
+    BeginRestore(Box<VolumeRestore>),
     /// From the leader. Rejected unless this is the restore's current attempt.
     AdvanceRestore {
         id: RequestId,
@@ -33,6 +37,47 @@ pub enum BackupChange {
         new: NodeId,
         restores: Vec<VolumeRestore>,
     },
+    /// Begins all of them or none.
+    BeginRestores(Vec<VolumeRestore>),
+    /// Pauses the backups. Resuming them dismisses these successors.
+    NoteSuccessors(Successors),
+    /// Ignored like `Note`.
+    NoteCheck {
+        location: KeyText,
+        damage: Option<RepositoryDamage>,
+    },
+    /// An operator has removed backups of these orders.
+    NoteRemoval(Vec<u64>),
+    /// Also for a release that has gone on without it, or has ended.
+    NoteRestorePoint {
+        stack: String,
+        release: u32,
+        point: RestorePoint,
+    },
+}
+
+impl BackupChange {
+    pub(super) fn level(&self) -> u32 {
+        let is_new = match self {
+            Self::SetRepository(_)
+            | Self::SetPing(_)
+            | Self::SetPaused(_)
+            | Self::Forget(_)
+            | Self::BeginRestore(_)
+            | Self::CancelRestore(_)
+            | Self::ReplaceNode { .. } => false,
+            Self::Note { subjects, result, .. } => {
+                subjects.contains(&BackupSubject::Check) || result.as_ref().is_ok_and(|last| last.is_unproven)
+            }
+            Self::AdvanceRestore { step, .. } => *step == RestoreStep::NoteDownloaded,
+            Self::BeginRestores(_)
+            | Self::NoteSuccessors(_)
+            | Self::NoteCheck { .. }
+            | Self::NoteRemoval(_)
+            | Self::NoteRestorePoint { .. } => true,
+        };
+        if is_new { RESTORE_POINTS_LEVEL } else { BACKUPS_LEVEL }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +93,8 @@ pub enum RestoreStep {
     /// Another attempt follows.
     NoteError(String),
     Fail(String),
+    /// Tells the other members of a group that this one is ready for `StopTasks`.
+    NoteDownloaded,
 }
 
 impl From<BackupChange> for super::Command {

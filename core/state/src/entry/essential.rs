@@ -56,6 +56,9 @@ impl Command {
             Self::ChangeBackups(change) => matches!(
                 **change,
                 BackupChange::Note { .. }
+                    | BackupChange::NoteCheck { .. }
+                    | BackupChange::NoteSuccessors(_)
+                    | BackupChange::NoteRestorePoint { .. }
                     | BackupChange::Forget(_)
                     | BackupChange::AdvanceRestore { .. }
                     | BackupChange::CancelRestore(_)

@@ -3,7 +3,7 @@
 //! It is the maximum over the command's variant and its content, so the order of the rules does not matter.
 //! The level of a released command must never rise: a manager stops at an entry above its own level.
 
-use super::releases::HistoryChange;
+use super::releases::{HistoryChange, RunStep};
 use super::services::{ServiceChange, TaskChange, UpdateService, Verdict};
 use super::volumes::MoveStep;
 use super::{Command, CreateNetwork, NewEndpoint};
@@ -12,9 +12,9 @@ use swarm_model::{
     FIRST_RELEASED_LEVEL, FULL_DISK_LEVEL, FailureReason, GROWTH_LEVEL, HAND_OVER_LEVEL, IMAGES_LEVEL,
     IPV6_DISABLED_LEVEL, KEPT_TASKS_LEVEL, LOGIN_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, ORPHANS_LEVEL,
     POLICY_LEVEL, REACHABILITY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RELEASE_RUNS_LEVEL, RELEASES_LEVEL,
-    RESCHEDULE_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SAFE_DEFAULTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL,
-    SHARES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, TUNNELS_LEVEL, TaskStatus, USER_RENEWAL_LEVEL,
-    VOLUME_MOVES_LEVEL, highest_level,
+    RESCHEDULE_LEVEL, RESTARTS_LEVEL, RESTORE_POINTS_LEVEL, ROUTES_LEVEL, SAFE_DEFAULTS_LEVEL,
+    SCHEDULES_LEVEL, SERVICES_LEVEL, SHARES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, TUNNELS_LEVEL,
+    TaskStatus, USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
 };
 
 impl Command {
@@ -115,6 +115,10 @@ impl Command {
             Self::CreateService(create) => create.spec.level().max(create.release.level()),
             Self::UpdateService(update) => update.level(),
             Self::ChangeHistory(history) => history.change.level(),
+            Self::ChangeBackups(change) => change.level(),
+            Self::AdvanceRelease(advance) => {
+                highest_level(&[(advance.change == RunStep::SkipRestorePoint, RESTORE_POINTS_LEVEL)])
+            }
             Self::ReportTasks(report) => {
                 let has_data = report.tasks.iter().any(|(_, status)| !status.data.is_empty());
                 let has_handover = report.tasks.iter().any(|(_, status)| status.data.has_handover_fields());

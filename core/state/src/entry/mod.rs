@@ -43,7 +43,7 @@ use services::{
 };
 use strum::EnumDiscriminants;
 use swarm_model::{
-    AcmeAccount, Availability, ClusterId, ClusterImage, ClusterSettings, DnsName, EndpointId, Epoch,
+    AcmeAccount, Availability, ClusterId, ClusterImage, ClusterSettings, DnsName, EndpointId, Epoch, Fork,
     ImageRef, Incarnation, JoinSecrets, Labels, MacAddr, ManagerInfo, NetworkId, NetworkLabels, NetworkSpec,
     NodeId, NodeState, NodeUpdate, PublishedPort, Readiness, RequestId, Revision, Role, RouteTarget,
     SandboxId, SecretBytes, SecretOrConfigId, ServiceId, SessionId, SettingsChange, SiteCertificate,
@@ -468,6 +468,9 @@ pub struct ReplaceManagers {
     /// The random number of the new epoch. It distinguishes this recovery from a separate one by another manager. Never 0.
     #[serde(default, rename = "drawn")]
     pub random: u32,
+    /// `None` in the entries of an older swarmd.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fork: Option<Fork>,
 }
 
 /// Creates all of these endpoints on one node, or none.

@@ -108,6 +108,8 @@ pub enum RunStep {
     },
     Wait(Option<ReleaseWait>),
     End(ReleaseResult),
+    /// The release has waited long enough for it.
+    SkipRestorePoint,
 }
 
 /// The fields without a comment are those of [`swarm_model::Release`].

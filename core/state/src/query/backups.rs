@@ -32,6 +32,13 @@ impl State {
         self.tables.restores.values().map(|record| &**record).filter(|record| record.is_active())
     }
 
+    /// Includes `member` and those that have ended. Empty if it has no group.
+    pub fn restore_group(&self, member: &VolumeRestore) -> impl Iterator<Item = &VolumeRestore> {
+        let group = member.group;
+        let records = self.tables.restores.values().map(|record| &**record);
+        records.filter(move |record| group.is_some() && record.group == group)
+    }
+
     /// The restore that replaces this copy of a volume. A new volume has no record that ties tasks to its node, so it counts on all nodes.
     pub fn restore_at(&self, node: NodeId, name: &str) -> Option<&VolumeRestore> {
         let mut of_name = self.active_restores().filter(|record| record.volumes.contains_key(name));

@@ -3,7 +3,7 @@
 use crate::State;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use swarm_model::{DnsName, Service, VolumeRestore, is_derived_job};
+use swarm_model::{DnsName, HookState, Revision, Service, VolumeRestore, is_derived_job};
 
 #[derive(Debug, Default)]
 pub struct Migrations<'s> {
@@ -14,7 +14,34 @@ pub struct Migrations<'s> {
     pub skipped: Vec<(&'s Service, &'static str)>,
 }
 
+/// Tells whether a stack's data was migrated between two points in time.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct MigrationMark {
+    pub is_running: bool,
+    /// Rises with each migration.
+    latest: Revision,
+}
+
 impl State {
+    /// A job that has failed does not count as running, because it may start again forever.
+    pub fn migration_mark(&self, stack: &str) -> MigrationMark {
+        let mut mark = MigrationMark::default();
+        for service in self.services().filter(|service| service.stack.as_deref() == Some(stack)) {
+            if let Some(hook) = &service.gates.hook {
+                mark.is_running |=
+                    hook.state == HookState::Running || self.step_tasks(service).next().is_some();
+                mark.latest = mark.latest.max(hook.started);
+            }
+            if service.spec.mode.is_job() && self.is_migration(service) {
+                for task in self.tasks_of(&service.id).filter(|task| task.status.failures == 0) {
+                    mark.is_running |= task.status.has_running_container();
+                    mark.latest = mark.latest.max(task.revision);
+                }
+            }
+        }
+        mark
+    }
+
     /// The services that mount the restored volumes.
     pub fn restore_users(&self, restore: &VolumeRestore) -> Vec<&Service> {
         let mounts = restore.holder.into_iter().chain([restore.node]).flat_map(|node| self.mounts_on(node));
@@ -62,7 +89,7 @@ impl State {
             .fold(began_ms, u64::max)
     }
 
-    fn is_migration(&self, service: &Service) -> bool {
+    pub fn is_migration(&self, service: &Service) -> bool {
         let needs_it = |other: &Service| self.dependencies_of(other).any(|needed| needed.id == service.id);
         let is_plain_job = service.spec.mode.is_job() && !service.is_scheduled();
         service.spec.hook_steps > 0

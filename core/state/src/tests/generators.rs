@@ -99,6 +99,7 @@ fn command() -> impl Strategy<Value = Command> {
             survivor: admission(n, Role::Manager),
             manager: manager(place + 10 * n, MemberState::Voter),
             random,
+            fork: Some(Default::default()),
         }))),
         1 => (0u32..4, option::of(0u32..4)).prop_map(|(level, features)| Command::SetFeatureLevel {
             level,

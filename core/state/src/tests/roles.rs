@@ -145,7 +145,8 @@ fn a_recovery_leaves_one_manager_in_a_new_epoch() {
     log.network(1, spec("web"));
     log.attach(1, endpoint(1, 1, "a"));
     let survivor = AdmitNode { addr: ip("192.168.5.5"), ..admission(2, Role::Manager) };
-    let replace = ReplaceManagers { survivor, manager: manager(9, MemberState::Voter), random: 7 };
+    let replace =
+        ReplaceManagers { survivor, manager: manager(9, MemberState::Voter), random: 7, fork: None };
     let before = log.state.cluster().unwrap().lineage();
     log.ask(Command::ReplaceManagers(Box::new(replace)));
     let peer = ManagerPeer { node: id(2), addr: "192.168.9.9:2377".parse().unwrap() };
@@ -163,6 +164,7 @@ fn a_recovery_leaves_one_manager_in_a_new_epoch() {
         survivor: admission(7, Role::Manager),
         manager: manager(10, MemberState::Voter),
         random: 8,
+        fork: None,
     };
     log.ask(Command::ReplaceManagers(Box::new(elsewhere)));
     assert_eq!(log.state.cluster().unwrap().epoch.number(), 2);
@@ -177,7 +179,7 @@ fn after_a_recovery_ready_nodes_are_unknown() {
     let replace = |random| {
         let (survivor, manager) =
             (admission(1, Role::Manager), manager(9 + u64::from(random), MemberState::Voter));
-        Command::ReplaceManagers(Box::new(ReplaceManagers { survivor, manager, random }))
+        Command::ReplaceManagers(Box::new(ReplaceManagers { survivor, manager, random, fork: None }))
     };
     let state = |log: &Log, n| log.state.node(&id(n)).unwrap().status.state;
     log.ask(replace(7));

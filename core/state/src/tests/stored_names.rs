@@ -17,6 +17,7 @@ fn renamed_commands_and_fields_keep_their_stored_names() {
         survivor: admission(1, Role::Manager),
         manager: manager(9, MemberState::Voter),
         random: 7,
+        fork: None,
     };
     assert!(is_stored_as(&add_generation(0), "TurnRing"));
     assert!(is_stored_as(&add_generation(0).verb(), "TurnRing"));

@@ -18,11 +18,11 @@ use swarm_health::tunnels::{encryption_note, failed_switch_note};
 use swarm_health::{
     ATTEMPT_PAUSE_MS, AfterSilence, CHECKS_MS, ClusterFinding, Finding, JOB_FAILED, NodeRef, NotExamined,
     PRESENCE_MS, SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED, Unanswered, accept_report,
-    no_engine_note, unprotected_note,
+    captured_apart_note, no_engine_note, unprotected_note,
 };
 use swarm_model::{Node, NodeId, Purpose};
 use swarm_os::now_ms;
-use swarm_planner::backups::unprotected_volumes;
+use swarm_planner::backups::{stacks_captured_apart, unprotected_volumes};
 use swarm_proto::required;
 use swarm_proto::v1::{self, answer, question};
 use swarm_state::State;
@@ -82,6 +82,7 @@ pub async fn examine(
     notes.extend(ctx.replica.read(|state| service_notes(state, now_ms())));
     notes.extend(ctx.replica.read(|state| anonymous_volume_notes(state, &kept_volumes)));
     notes.extend(ctx.replica.read(|state| unprotected_note(&unprotected_volumes(state))));
+    notes.extend(captured_apart_note(ctx.replica.read(stacks_captured_apart).iter().map(AsRef::as_ref)));
     if wanted.is_empty() {
         notes.extend(ctx.replica.read(|state| host_loss_notes(state, probe.sites.as_ref(), now_ms())));
     }

@@ -53,6 +53,7 @@ mod volume;
 
 use crate::access::{ApiListener, Authorized, Method};
 use crate::audit::{AuditObject, AuditRule};
+use crate::rpc::streams::backups;
 use crate::rpc::{ManagerContext, Records};
 use backup::BackupStream;
 use caller_name::CallerName;

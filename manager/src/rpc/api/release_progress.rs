@@ -6,7 +6,7 @@ use crate::access::Authorized;
 use crate::replica::release_status;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
-use swarm_model::{ReleaseResult, ReleaseRun, ServiceProgress};
+use swarm_model::{ReleaseResult, ReleaseRun, RestorePoint, ServiceProgress};
 use swarm_os::now_ms;
 use swarm_planner::stack_facts;
 use swarm_proto::v1;
@@ -39,12 +39,18 @@ fn read(
     let facts = stack_facts(state, stack, run, now_ms());
     let lines = swarm_release::progress(&run.steps, &facts).into_iter();
     progress.services = lines.map(|line| line_message(state, stack, run, line, has_details)).collect();
+    let awaited = facts.awaits_restore_point && release.result.is_none();
+    progress.restore_point = run.restore_point.clone().map(point_message).or(awaited.then(Default::default));
     match release.result {
         None if run.has_passed_steps() => progress.awaited_nodes = facts.behind_on_logins,
         Some(ReleaseResult::Failed(_)) => progress.opened_routes = state.routes_opened_since(release),
         _ => {}
     }
     Ok(progress)
+}
+
+fn point_message(RestorePoint { backup, error }: RestorePoint) -> v1::RestorePoint {
+    v1::RestorePoint { backup: backup.unwrap_or_default(), error: error.unwrap_or_default() }
 }
 
 fn line_message(

@@ -68,8 +68,13 @@ impl Follower<'_> {
 
     pub async fn until_verdict(&self, display: &mut Display) -> Result<v1::ReleaseProgress, CliError> {
         let mut awaited_nodes = Vec::new();
+        let mut point = None;
         loop {
             let progress = display.during(self.progress()).await?;
+            if progress.restore_point != point {
+                point.clone_from(&progress.restore_point);
+                point.iter().for_each(say_restore_point);
+            }
             display.show(self.client, &progress.services).await?;
             if progress.release.as_ref().is_none_or(has_verdict) {
                 return Ok(progress);
@@ -118,6 +123,15 @@ impl Follower<'_> {
         let removed = || CliError::NotFound(format!("release {number} of stack \"{stack}\" was removed"));
         Ok(v1::ReleaseProgress { release: Some(release.ok_or_else(removed)?), ..Default::default() })
     }
+}
+
+fn say_restore_point(v1::RestorePoint { backup, error }: &v1::RestorePoint) {
+    say(&match (backup.as_str(), error.as_str()) {
+        ("", "") => "making a restore point".to_owned(),
+        ("", error) => format!("warning: the release continues without a restore point: {error}"),
+        (id, "") => format!("made restore point {id}"),
+        (id, error) => format!("warning: restore point {id} is incomplete: {error}"),
+    });
 }
 
 /// True if the release has ended, or waits for an operator.

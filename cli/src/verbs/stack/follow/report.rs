@@ -57,9 +57,9 @@ impl Report<'_> {
                     FailureCause::LoginUnconfirmed => format!("`{command} doctor` shows why; {NODE_HELP}"),
                     _ => self.tasks_help(),
                 };
-                return Err(
-                    CliError::Failed(format!("the release failed: {}", release.error)).with_help(help)
-                );
+                let error =
+                    CliError::Failed(format!("the release failed: {}", release.error)).with_help(help);
+                return Err(self.with_restore_point(error));
             }
             ReleaseState::Superseded => return Err(self.superseded(release)),
             _ if release.wait() == ReleaseWait::SchedulingPaused => {
@@ -130,9 +130,18 @@ impl Report<'_> {
         let is_shown =
             line.cause() == FailureCause::HookFailed && self.display.has_shown_hook_output(&line.name);
         let message = if is_shown { cause } else { with_details(&cause, &line.details) };
-        print_error(
-            &CliError::Failed(message).with_help(self.help(line).unwrap_or_else(|| self.tasks_help())),
-        );
+        let error = CliError::Failed(message).with_help(self.help(line).unwrap_or_else(|| self.tasks_help()));
+        print_error(&self.with_restore_point(error));
+    }
+
+    fn with_restore_point(&self, error: CliError) -> CliError {
+        let Self { command, stack, .. } = *self;
+        match self.progress.restore_point.as_ref().map(|point| &point.backup).filter(|id| !id.is_empty()) {
+            Some(id) => error.with_help(format!(
+                "if the release has damaged data, roll it back, and then return to its restore point: `{command} stack restore {stack} --at {id}`"
+            )),
+            None => error,
+        }
     }
 
     fn help(&self, line: &v1::ServiceProgress) -> Option<String> {

@@ -12,7 +12,11 @@ use crate::{BackupChange, Refusal, Reply, size};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
-use swarm_model::{BackupFailure, BackupStatus, BackupSubject, BackupSuccess, NodeId, Repository, Volume};
+use alloc::vec::Vec;
+use swarm_model::{
+    Ancestor, BackupFailure, BackupStatus, BackupSubject, BackupSuccess, Fork, KeyText, MAX_PAST_EPOCHS,
+    NodeId, Repository, RepositoryDamage, Verification, Volume,
+};
 
 pub fn change(step: &mut Step<'_>, change: &BackupChange) -> Result<Reply, Refusal> {
     let tables = &mut step.state.tables;
@@ -24,20 +28,23 @@ pub fn change(step: &mut Step<'_>, change: &BackupChange) -> Result<Reply, Refus
             tables.backup_statuses.remove(&BackupSubject::Ping);
         }
         BackupChange::SetPaused(is_paused) => {
-            if core::mem::replace(&mut tables.backup_settings.is_paused, *is_paused) {
+            let settings = &mut tables.backup_settings;
+            let successors = settings.successors.take_if(|_| !is_paused);
+            settings.dismissed.extend(successors.into_iter().flat_map(|successors| successors.epochs));
+            if core::mem::replace(&mut settings.is_paused, *is_paused) {
                 try_again(step, true);
             }
         }
         BackupChange::Note { location, subjects, result } => {
-            if tables.backup_settings.repository.as_ref().is_some_and(|current| current.location == *location)
-            {
+            if is_current(step, location) {
                 subjects.iter().for_each(|subject| note(step, subject, result));
             }
         }
         BackupChange::Forget(subjects) => {
             tables.backup_statuses.retain(|subject, _| !subjects.contains(subject))
         }
-        BackupChange::BeginRestore(record) => restore::begin(step, record)?,
+        BackupChange::BeginRestore(record) => restore::begin(step, core::slice::from_ref(&**record))?,
+        BackupChange::BeginRestores(records) => restore::begin(step, records)?,
         BackupChange::AdvanceRestore { id, attempt, step: next } => {
             restore::advance(step, *id, *attempt, next)?
         }
@@ -45,8 +52,61 @@ pub fn change(step: &mut Step<'_>, change: &BackupChange) -> Result<Reply, Refus
         BackupChange::ReplaceNode { old, new, restores } => {
             restore::replace_node(step, *old, *new, restores)?
         }
+        BackupChange::NoteSuccessors(successors) => {
+            let settings = &mut tables.backup_settings;
+            if !successors.epochs.is_subset(&settings.dismissed) {
+                settings.is_paused = true;
+                settings.successors = Some(successors.clone());
+            }
+        }
+        BackupChange::NoteCheck { location, damage } => {
+            if is_current(step, location) {
+                note_check(&mut step.state.tables.backup_settings.verification, damage.clone());
+            }
+        }
+        BackupChange::NoteRemoval(removed) => note_removal(step, removed),
+        BackupChange::NoteRestorePoint { stack, release, point } => {
+            super::releases::note_restore_point(step, stack, *release, point);
+        }
     }
     Ok(Reply::Done)
+}
+
+fn is_current(step: &Step<'_>, location: &KeyText) -> bool {
+    step.state.backup_settings().repository.as_ref().is_some_and(|current| current.location == *location)
+}
+
+/// A share is read again until nothing in it is left to repair.
+fn note_check(verification: &mut Verification, damage: Option<RepositoryDamage>) {
+    if damage.as_ref().is_none_or(|damage| damage.redo_through.is_none()) {
+        verification.shares_read = verification.shares_read.wrapping_add(1);
+    }
+    verification.damage = damage;
+}
+
+/// Makes a backup due where the last one is gone, and a check if the damage may be gone too.
+fn note_removal(step: &mut Step<'_>, removed: &[u64]) {
+    let is_removed = |last: &BackupSuccess| removed.contains(&last.order);
+    let statuses =
+        step.state.backup_statuses().filter(|status| status.success.as_ref().is_some_and(is_removed));
+    for subject in statuses.map(|status| status.subject.clone()).collect::<Vec<_>>() {
+        put(step, unattempted(step, subject));
+    }
+    if let Some(damage) = &mut step.state.tables.backup_settings.verification.damage {
+        damage.redo_through.get_or_insert(0);
+    }
+}
+
+/// Call this before the epoch changes.
+pub fn note_fork(step: &mut Step<'_>, fork: &Fork) {
+    let Some(epoch) = step.state.cluster().map(|cluster| cluster.epoch) else { return };
+    let settings = &mut step.state.tables.backup_settings;
+    if settings.repository.is_some() {
+        settings.last_order = settings.last_order.max(fork.last_order);
+        settings.ancestors.push(Ancestor { epoch, last_order: settings.last_order });
+        settings.ancestors.drain(..settings.ancestors.len().saturating_sub(MAX_PAST_EPOCHS));
+        settings.dismissed.extend(&fork.dismissed);
+    }
 }
 
 /// Even at the same location, the repository may be a new and empty one. So everything is due again.
@@ -57,6 +117,9 @@ fn set_repository(step: &mut Step<'_>, repository: Option<&Repository>) -> Resul
             "service \"{}\" needs the backup repository; remove `x-backup` from its volumes first",
             user.spec.name
         )));
+    }
+    if !repository.is_some_and(|next| is_current(step, &next.location)) {
+        step.state.tables.backup_settings.verification = Verification::default();
     }
     step.state.tables.backup_settings.repository = repository.cloned();
     try_again(step, false);

@@ -16,17 +16,16 @@ use swarm_model::{
     VolumeRestore, check_label_limits,
 };
 
-pub fn begin(step: &mut Step<'_>, record: &VolumeRestore) -> Result<(), Refusal> {
-    if step.state.restore(&record.id).is_some() {
+pub fn begin(step: &mut Step<'_>, records: &[VolumeRestore]) -> Result<(), Refusal> {
+    if records.iter().any(|record| step.state.restore(&record.id).is_some()) {
         return Ok(());
     }
-    if let Some(holder) =
-        record.holder.filter(|holder| *holder != record.node && step.state.has_member(*holder))
-    {
+    let mut left = records.iter().filter_map(|record| record.holder.filter(|holder| *holder != record.node));
+    if let Some(holder) = left.find(|holder| step.state.has_member(*holder)) {
         return Err(Refusal::VolumeNodeIsMember(step.host(holder)));
     }
-    check(step, core::slice::from_ref(record))?;
-    put(step, record.clone());
+    check(step, records)?;
+    records.iter().for_each(|record| put(step, record.clone()));
     Ok(())
 }
 
@@ -70,13 +69,15 @@ pub fn advance(step: &mut Step<'_>, id: RequestId, attempt: u32, next: &RestoreS
     let record = step.state.restore(&id).filter(|record| record.is_active() && record.attempt == attempt);
     let mut record = record.ok_or(VolumeConflict::RestoreEnded)?.clone();
     // Nothing has changed yet, so the tasks may run during the next download.
-    if record.phase == RestorePhase::Stopping
-        && matches!(next, RestoreStep::BeginAttempt | RestoreStep::NoteError(_))
-    {
-        record.phase = RestorePhase::Downloading;
+    if matches!(next, RestoreStep::BeginAttempt | RestoreStep::NoteError(_)) {
+        record.is_downloaded = false;
+        if record.phase == RestorePhase::Stopping {
+            record.phase = RestorePhase::Downloading;
+        }
     }
     match (next, &record.phase) {
         (RestoreStep::BeginAttempt, _) => record.attempt = attempt.saturating_add(1),
+        (RestoreStep::NoteDownloaded, _) => record.is_downloaded = true,
         (RestoreStep::StopTasks, RestorePhase::Downloading) => {
             stop_users(step, &record);
             record.phase = RestorePhase::Stopping;
@@ -101,6 +102,7 @@ pub fn advance(step: &mut Step<'_>, id: RequestId, attempt: u32, next: &RestoreS
             if *phase == RestorePhase::Installing && record.holder == Some(record.node) {
                 migrations::repeat(step, &record);
             }
+            give_up_group(step, &record);
             record.phase = failed(&record, reason);
         }
         (RestoreStep::Install { .. } | RestoreStep::Finish, _) => {
@@ -109,6 +111,21 @@ pub fn advance(step: &mut Step<'_>, id: RequestId, attempt: u32, next: &RestoreS
     }
     put(step, record);
     Ok(())
+}
+
+/// Half a stack from a backup is worse than none. Once a volume has been replaced, the other members go on.
+fn give_up_group(step: &mut Step<'_>, culprit: &VolumeRestore) {
+    let members: Vec<VolumeRestore> = step.state.restore_group(culprit).cloned().collect();
+    let is_untouched =
+        |one: &VolumeRestore| matches!(one.phase, RestorePhase::Downloading | RestorePhase::Stopping);
+    if members.iter().all(is_untouched) {
+        for other in members.into_iter().filter(|other| other.id != culprit.id) {
+            put(
+                step,
+                VolumeRestore { phase: failed(&other, "the rest of the stack is not restored"), ..other },
+            );
+        }
+    }
 }
 
 pub fn cancel(step: &mut Step<'_>, id: RequestId) -> Result<(), Refusal> {

@@ -10,8 +10,8 @@ use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    EarlierVersion, Handback, ReleaseResult, ReleaseStep, RequestId, RolloutCause, StackHistory, StepKind,
-    StepState, Undo, UpdatePhase,
+    EarlierVersion, Handback, ReleaseResult, ReleaseStep, RequestId, RestorePoint, RolloutCause,
+    StackHistory, StepKind, StepState, Undo, UpdatePhase,
 };
 
 /// A step of the open release, as it was before the entry.
@@ -52,6 +52,10 @@ pub fn advance(step: &mut Step<'_>, advance: &AdvanceRelease) -> Result<Reply, R
             );
         }
         RunStep::Wait(wait) => open_run(step, stack).ok_or(Refusal::StepOutdated)?.0.wait = *wait,
+        RunStep::SkipRestorePoint => {
+            let skipped = RestorePoint { backup: None, error: Some("it has taken too long".into()) };
+            open_run(step, stack).ok_or(Refusal::StepOutdated)?.0.restore_point.get_or_insert(skipped);
+        }
         RunStep::End(result) => end(step, stack, result),
     }
     Ok(Reply::Done)

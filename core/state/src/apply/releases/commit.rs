@@ -196,6 +196,7 @@ fn new_run(step: &Step<'_>, stage: &mut Stage, commit: &CommitRelease) -> Releas
         steps,
         wait: None,
         overtaken_at: None,
+        restore_point: None,
     }
 }
 

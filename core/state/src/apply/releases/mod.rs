@@ -27,8 +27,8 @@ use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    ImageRef, MAX_RELEASE_MESSAGE_BYTES, MAX_STACK_NAME, Release, ReleaseResult, ReleaseRun, ServiceId,
-    StackHistory,
+    ImageRef, MAX_RELEASE_MESSAGE_BYTES, MAX_STACK_NAME, Release, ReleaseResult, ReleaseRun, RestorePoint,
+    ServiceId, StackHistory,
 };
 
 pub fn change_history(step: &mut Step<'_>, command: &ChangeHistory) -> Result<Reply, Refusal> {
@@ -103,6 +103,17 @@ fn history_for(state: &State, stack: &str, new: &NewRelease) -> Result<StackHist
         confirmed_ms: None,
         unconfirmed_logins: BTreeMap::new(),
     }))
+}
+
+pub fn note_restore_point(step: &mut Step<'_>, stack: &str, number: u32, point: &RestorePoint) {
+    let Some(mut history) = step.state.history(stack).cloned() else { return };
+    let release = history.releases.iter_mut().find(|release| release.number == number);
+    if let Some(run) = release.and_then(|release| Arc::make_mut(release).run.as_mut()) {
+        let error = point.error.as_deref().map(record::plain_line);
+        run.restore_point = Some(RestorePoint { error, ..point.clone() });
+        store(step.state, history);
+        step.events.push(Event::ReleasesChanged);
+    }
 }
 
 /// The run and the result of the stack's open release, for a change.

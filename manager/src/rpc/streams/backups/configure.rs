@@ -12,7 +12,10 @@ use tonic::Status;
 const DIRECTORY_WARNING: &str = "a directory protects against a lost host only if it is on other storage, such as an NFS share, \
     and mounted on every manager and every node with a volume";
 
-pub(super) async fn serve(call: BackupCall<'_>, request: v1::ConfigureBackups) -> Result<(), Status> {
+pub(super) async fn serve(
+    call: BackupCall<'_>,
+    request: v1::ConfigureBackups,
+) -> Result<v1::BackupsConfigured, Status> {
     let mut response = v1::BackupsConfigured::default();
     let ping = request.ping.map(read_ping).transpose()?;
     let repository =
@@ -37,7 +40,7 @@ pub(super) async fn serve(call: BackupCall<'_>, request: v1::ConfigureBackups) -
     if request.is_paused.is_none() && call.ctx.replica.read(|state| state.backup_settings().is_paused) {
         response.warnings.push(PAUSED_WARNING.to_owned());
     }
-    call.client.message(&response).await
+    Ok(response)
 }
 
 async fn open(call: BackupCall<'_>, repository: &Repository) -> Result<bool, ResticError> {

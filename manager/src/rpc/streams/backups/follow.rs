@@ -6,7 +6,8 @@ use crate::rpc::request_id;
 use std::time::Duration;
 use swarm_model::{RestorePhase, Service, TaskId, VolumeRestore, is_derived_job};
 use swarm_os::now_ms;
-use swarm_planner::backups::{Comeback, comeback, obstacle_to_stop};
+use swarm_planner::backups::{Comeback, RestoreAction, comeback, next_restore_action, obstacle_to_stop};
+use swarm_proto::stream::StreamSender;
 use swarm_proto::v1;
 use swarm_state::State;
 use tokio::time::{Instant, sleep};
@@ -16,11 +17,14 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 /// How long a client waits for the services, besides their `pre_start` steps.
 const START_DEADLINE: Duration = Duration::from_secs(300);
 
-pub(super) async fn serve(call: BackupCall<'_>, request: v1::FollowRestores) -> Result<(), Status> {
-    await_restores(call, &request.ids).await?;
+pub(super) async fn serve(
+    call: BackupCall<'_>,
+    request: v1::FollowRestores,
+    client: &StreamSender,
+) -> Result<(), Status> {
+    await_restores(call, &request.ids, client).await?;
     if call.ctx.replica.read(State::is_scheduling_paused) {
-        return call
-            .client
+        return client
             .message(&v1::RestoreProgress { is_scheduling_paused: true, ..Default::default() })
             .await;
     }
@@ -38,7 +42,7 @@ pub(super) async fn serve(call: BackupCall<'_>, request: v1::FollowRestores) -> 
             }
             Comeback::Failed(text) => return Err(not_up(&text)),
         };
-        call.client.message(&v1::RestoreProgress { text, ..Default::default() }).await?;
+        client.message(&v1::RestoreProgress { text, ..Default::default() }).await?;
         pause(call).await?;
     }
 }
@@ -47,15 +51,17 @@ fn not_up(reason: &str) -> Status {
     Status::failed_precondition(format!("the restore is complete, but {reason}; see `swarmctl doctor`"))
 }
 
-async fn await_restores(call: BackupCall<'_>, ids: &[String]) -> Result<(), Status> {
+async fn await_restores(call: BackupCall<'_>, ids: &[String], client: &StreamSender) -> Result<(), Status> {
     loop {
         let find = |id: &String| call.ctx.replica.read(|state| find(call, state, id));
         let records: Vec<VolumeRestore> = ids.iter().map(find).collect::<Result<_, _>>()?;
         let active = records.iter().find(|record| record.is_active());
         let kept = records.iter().flat_map(|record| record.kept.clone()).collect();
-        let obstacle = call.ctx.replica.read(|state| obstacle_to_stop(state, active?, now_ms()));
+        let obstacle = call.ctx.replica.read(|state| obstacle(state, active?));
         let text = obstacle.or_else(|| active.map(stage)).unwrap_or_default();
-        call.client.message(&v1::RestoreProgress { text, kept, ..Default::default() }).await?;
+        let is_failed = |record: &&VolumeRestore| matches!(record.phase, RestorePhase::Failed(_));
+        let failed = records.iter().filter(is_failed).map(|record| record.id.to_string()).collect();
+        client.message(&v1::RestoreProgress { text, kept, failed, ..Default::default() }).await?;
         if active.is_none() {
             let failed: Vec<String> =
                 records.iter().filter(|record| record.phase != RestorePhase::Complete).map(stage).collect();
@@ -66,6 +72,15 @@ async fn await_restores(call: BackupCall<'_>, ids: &[String]) -> Result<(), Stat
             };
         }
         pause(call).await?;
+    }
+}
+
+fn obstacle(state: &State, record: &VolumeRestore) -> Option<String> {
+    match next_restore_action(state, record, now_ms()) {
+        RestoreAction::Wait(reason) if record.is_downloaded && record.phase == RestorePhase::Downloading => {
+            Some(reason)
+        }
+        _ => obstacle_to_stop(state, record, now_ms()),
     }
 }
 

@@ -3,21 +3,33 @@
 mod configure;
 mod follow;
 mod node;
+mod remove;
 mod replace;
+mod repository;
 mod restore;
+mod restore_point;
 mod runs;
+mod stack;
+mod state_bundle;
+mod upkeep;
 
 pub use node::{drop_mirrors, fetch_backup};
-pub use runs::{back_up_cluster, back_up_volumes, note_result, prune};
+pub use remove::remove_backups;
+pub use restore_point::make_for_release;
+pub use runs::{back_up_cluster, back_up_volumes, note_result};
+pub use stack::{back_up_stack, restore_stack};
+pub use upkeep::{check, prune};
 
 use crate::access::Authorized;
 use crate::rpc::ManagerContext;
+use repository::{repository, with_inventory, writable_restic};
+use restore_point::failure_text;
 use swarm_identity::random;
-use swarm_model::{BACKUPS_LEVEL, Backup, BackupSubject, Repository};
-use swarm_planner::backups::{Capture, captures, state_fingerprint};
+use swarm_model::{BACKUPS_LEVEL, Backup, BackupReason, BackupSubject, RESTORE_POINTS_LEVEL};
+use swarm_planner::backups::{Capture, Inventory, Kinship, captures, state_fingerprint};
 use swarm_proto::stream::StreamSender;
 use swarm_proto::v1::{self, backups_request::Action};
-use swarm_restic::Restic;
+use swarm_restic::{Listing, Restic};
 use swarm_state::{Command, State};
 use tonic::Status;
 
@@ -25,7 +37,6 @@ use tonic::Status;
 struct BackupCall<'a> {
     ctx: &'a ManagerContext,
     permit: &'a Authorized<()>,
-    client: &'a StreamSender,
 }
 
 pub(super) async fn serve(
@@ -36,23 +47,28 @@ pub(super) async fn serve(
 ) -> Result<v1::StreamEnd, Status> {
     ctx.linearizer.barrier().await?;
     ctx.access.recheck(permit)?;
-    if ctx.replica.read(State::feature_level) < BACKUPS_LEVEL {
-        return Err(Status::failed_precondition(format!(
-            "backups need feature level {BACKUPS_LEVEL}; upgrade all managers"
-        )));
-    }
-    let call = BackupCall { ctx, permit, client };
+    check_level(ctx, BACKUPS_LEVEL, "backups need")?;
+    let call = BackupCall { ctx, permit };
     match request.action {
-        Some(Action::Configure(request)) => configure::serve(call, request).await,
-        Some(Action::BackUp(request)) => call.back_up(&request.names).await,
-        Some(Action::List(request)) => call.list(&request.name).await,
-        Some(Action::Restore(request)) => restore::begin(call, request).await,
+        Some(Action::Configure(request)) => client.message(&configure::serve(call, request).await?).await,
+        Some(Action::BackUp(request)) => call.back_up(&request.names, client).await,
+        Some(Action::List(request)) => call.list(&request.name, client).await,
+        Some(Action::Restore(request)) => client.message(&restore::begin(call, request).await?).await,
         Some(Action::Cancel(request)) => restore::cancel(call, &request.name).await,
-        Some(Action::Replace(request)) => replace::serve(call, request).await,
-        Some(Action::Follow(request)) => follow::serve(call, request).await,
+        Some(Action::Replace(request)) => client.message(&replace::serve(call, request).await?).await,
+        Some(Action::Follow(request)) => follow::serve(call, request, client).await,
         None => Err(Status::unimplemented("this manager does not support the request; upgrade it")),
     }?;
     Ok(v1::StreamEnd::default())
+}
+
+fn check_level(ctx: &ManagerContext, level: u32, who_needs: &str) -> Result<(), Status> {
+    if ctx.replica.read(State::feature_level) < level {
+        return Err(Status::failed_precondition(format!(
+            "{who_needs} feature level {level}; upgrade all managers"
+        )));
+    }
+    Ok(())
 }
 
 pub(super) fn audit_text(request: &v1::BackupsRequest) -> Option<String> {
@@ -70,69 +86,92 @@ pub(super) fn audit_text(request: &v1::BackupsRequest) -> Option<String> {
     })
 }
 
-fn repository(ctx: &ManagerContext) -> Result<Repository, Status> {
-    ctx.replica
-        .read(|state| state.backup_settings().repository.clone())
-        .ok_or_else(crate::rpc::backup_status::no_repository)
+fn given(text: &str) -> Option<&str> {
+    Some(text).filter(|text| !text.is_empty())
 }
 
-impl BackupCall<'_> {
-    /// Those that the caller may see, oldest first.
-    async fn backups(self) -> Result<Vec<Backup>, Status> {
+impl<'a> BackupCall<'a> {
+    fn of_rpc(ctx: &'a ManagerContext, permit: &'a Authorized<()>) -> Result<Self, Status> {
+        check_level(ctx, RESTORE_POINTS_LEVEL, "this command needs").map(|()| Self { ctx, permit })
+    }
+
+    /// The backups that the caller may see.
+    async fn listing(self) -> Result<Listing, Status> {
         let _turn = self.ctx.backup_listing.lock().await;
         let all = Restic::new(repository(self.ctx)?, &self.ctx.state_dir)?.list().await?;
-        Ok(all.into_iter().filter_map(|backup| self.narrow(backup)).collect())
+        Ok(Listing {
+            backups: all.backups.into_iter().filter_map(|backup| self.narrow(backup)).collect(),
+            ..all
+        })
     }
 
     fn narrow(self, backup: Backup) -> Option<Backup> {
         self.ctx.replica.read(|state| self.permit.scope().narrow_backup(state, backup))
     }
 
-    async fn list(self, name: &str) -> Result<(), Status> {
-        let mut backups = self.backups().await?;
-        backups.retain(|backup| name.is_empty() || backup.volume(name).is_some());
+    /// The part of a new backup that the caller may see.
+    fn visible(self, stored: v1::StoredBackup) -> Option<v1::StoredBackup> {
+        let added_bytes = stored.added_bytes;
+        Some(v1::StoredBackup { added_bytes, ..(&self.narrow(stored.try_into().ok()?)?).into() })
+    }
+
+    fn may_see(self, stack: &str) -> bool {
+        self.permit.scope().includes(&Some(stack.into()))
+    }
+
+    async fn list(self, name: &str, client: &StreamSender) -> Result<(), Status> {
+        let listing = self.listing().await?;
+        let mut backups = with_inventory(self.ctx, &listing, listed);
+        backups.retain(|backup| name.is_empty() || backup.volumes.iter().any(|saved| saved.name == name));
+        for backup in &backups {
+            client.message(backup).await?;
+        }
+        if !listing.unreadable.is_empty() {
+            let ids = Vec::from_iter(listing.unreadable.iter().map(|id| swarm_model::short_backup_id(id)))
+                .join(" ");
+            return Err(Status::failed_precondition(format!(
+                "the list is incomplete, because these backups cannot be read: {ids}; `swarmctl volume backups --remove {ids}` removes them"
+            )));
+        }
         if backups.is_empty() && !name.is_empty() && !self.ctx.replica.read(|state| self.owns(state, name)) {
             return Err(Status::not_found(format!("volume {name:?} not found, and no backup has it")));
-        }
-        let own = self.ctx.replica.read(|state| Some(state.cluster()?.id));
-        for backup in &backups {
-            self.client
-                .message(&v1::StoredBackup { is_foreign: Some(backup.cluster) != own, ..backup.into() })
-                .await?;
         }
         Ok(())
     }
 
     /// One failure does not keep the others from being backed up.
-    async fn back_up(self, names: &[String]) -> Result<(), Status> {
-        runs::writable_repository(self.ctx)?;
+    async fn back_up(self, names: &[String], client: &StreamSender) -> Result<(), Status> {
+        writable_restic(self.ctx)?;
         let mut failures = Vec::new();
         for capture in self.ctx.replica.read(|state| self.select(state, names))? {
-            let what = capture.volumes.iter().cloned().collect::<Vec<_>>().join(", ");
-            failures.extend(self.report(&what, back_up_volumes(self.ctx, &capture).await).await?);
+            match back_up_volumes(self.ctx, &capture, BackupReason::Manual).await {
+                Ok(stored) => self.report(Some(stored), client).await?,
+                Err(failure) => failures.push(failure_text(&capture, failure.message())),
+            }
         }
-        // A restore needs a state that knows the volumes.
-        if names.is_empty() || !self.ctx.replica.read(is_state_saved) {
-            failures.extend(self.report("the cluster's state", back_up_cluster(self.ctx).await).await?);
+        match self.back_up_state(names.is_empty()).await {
+            Ok(stored) => self.report(stored, client).await?,
+            Err(failure) => failures.push(failure),
         }
         if failures.is_empty() { Ok(()) } else { Err(Status::failed_precondition(failures.join("; "))) }
     }
 
-    /// Returns the text of a failure.
-    async fn report(
-        self,
-        what: &str,
-        result: Result<v1::StoredBackup, Status>,
-    ) -> Result<Option<String>, Status> {
-        let stored = match result {
-            Ok(stored) => stored,
-            Err(failure) => return Ok(Some(format!("cannot back up {what}: {}", failure.message()))),
-        };
-        let added_bytes = stored.added_bytes;
-        if let Some(visible) = self.narrow(stored.try_into()?) {
-            self.client.message(&v1::StoredBackup { added_bytes, ..(&visible).into() }).await?;
+    /// A restore needs a state that knows the volumes.
+    async fn back_up_state(self, even_if_unchanged: bool) -> Result<Option<v1::StoredBackup>, String> {
+        if !even_if_unchanged && self.ctx.replica.read(is_state_saved) {
+            return Ok(None);
         }
-        Ok(None)
+        let result = back_up_cluster(self.ctx, BackupReason::Manual).await;
+        result
+            .map(Some)
+            .map_err(|failure| format!("cannot back up the cluster's state: {}", failure.message()))
+    }
+
+    async fn report(self, stored: Option<v1::StoredBackup>, client: &StreamSender) -> Result<(), Status> {
+        match stored.and_then(|stored| self.visible(stored)) {
+            Some(visible) => client.message(&visible).await,
+            None => Ok(()),
+        }
     }
 
     fn select(self, state: &State, names: &[String]) -> Result<Vec<Capture>, Status> {
@@ -169,6 +208,17 @@ impl BackupCall<'_> {
             .map(drop)
             .map_err(|e| Status::unavailable(e.to_string()))
     }
+}
+
+/// Oldest first.
+fn listed(inventory: &Inventory<'_>) -> Vec<v1::StoredBackup> {
+    let message = |(backup, kinship): (&Backup, Kinship)| v1::StoredBackup {
+        is_foreign: kinship == Kinship::Foreign,
+        is_of_other_server: kinship != Kinship::Foreign && !kinship.is_in_line(),
+        is_damaged: inventory.is_damaged(backup),
+        ..backup.into()
+    };
+    inventory.all().map(message).collect()
 }
 
 fn is_state_saved(state: &State) -> bool {

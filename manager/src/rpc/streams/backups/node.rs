@@ -81,5 +81,5 @@ pub async fn drop_mirrors(
         open(ctx, node, None, Action::DropMirrors(request)).await?.rx.data().await?;
     }
     let subjects = volumes.iter().map(|name| BackupSubject::Volume { name: name.clone(), node }).collect();
-    ctx.write_own(BackupChange::Forget(subjects).into()).await.map(drop).map_err(Status::unavailable)
+    super::runs::write(ctx, BackupChange::Forget(subjects)).await
 }

@@ -2,6 +2,7 @@
 
 use super::BackupCall;
 use super::node::check_fetch;
+use super::repository::with_inventory;
 use super::restore::describe;
 use crate::rpc::ManagerContext;
 use crate::rpc::api::node::check_demotion;
@@ -12,8 +13,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use swarm_identity::random;
 use swarm_model::{NodeId, NodeState, NodeUpdate, REPLACES_LABEL_PREFIX, Role};
-use swarm_planner::backups::{Replacement, plan_replacement, shrinkage_warnings};
+use swarm_planner::backups::{Replacement, ReplacementWish, plan_replacement};
 use swarm_proto::v1;
+use swarm_restic::Listing;
 use swarm_state::{BackupChange, Command, State, UpdateNode};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
@@ -21,7 +23,7 @@ use tonic::Status;
 const DEMOTION_DEADLINE: Duration = Duration::from_secs(60);
 const DEMOTION_POLL: Duration = Duration::from_millis(200);
 
-pub(super) async fn serve(call: BackupCall<'_>, request: v1::ReplaceNode) -> Result<(), Status> {
+pub(super) async fn serve(call: BackupCall<'_>, request: v1::ReplaceNode) -> Result<v1::RestorePlan, Status> {
     let ctx = call.ctx;
     let new = ctx
         .replica
@@ -30,17 +32,25 @@ pub(super) async fn serve(call: BackupCall<'_>, request: v1::ReplaceNode) -> Res
     let old = ctx.replica.read(|state| find_lost(state, &request.old, new))?;
     let has_data =
         !request.skips_data && ctx.replica.read(|state| state.volumes().any(|volume| volume.node == old));
-    let backups = if has_data && super::repository(ctx).is_ok() { call.backups().await? } else { Vec::new() };
-    let planned = ctx.replica.read(|state| plan_replacement(state, &backups, old, new, &mut random::bytes));
+    let listing =
+        if has_data && super::repository(ctx).is_ok() { call.listing().await? } else { Listing::default() };
+    let wish = ReplacementWish { old, new, at: &request.at };
+    let planned =
+        with_inventory(ctx, &listing, |inventory| plan_replacement(inventory, wish, &mut random::bytes));
     let mut replacement = planned.map_err(restore_failure)?;
-    for record in &mut replacement.restores {
-        replacement.warnings.extend(shrinkage_warnings(&backups, &record.backup));
-        record.skips_migrations = request.skips_migrations;
+    if let Some(question) = replacement.undecided.values().next().filter(|_| !request.leaves_undecided) {
+        return Err(Status::failed_precondition(format!(
+            "{question}; to replace the node without that volume, pass `--force`"
+        )));
     }
+    replacement.restores.iter_mut().for_each(|record| record.skips_migrations = request.skips_migrations);
     let mut plan = ctx.replica.read(|state| describe_replacement(call, state, &replacement, old, new));
+    let warnings = replacement.warnings.iter().chain(replacement.undecided.values()).cloned().collect();
+    call.add_advice(&mut plan, &replacement.restores, warnings, &listing);
     plan.present = present_volumes(ctx, &replacement, new).await?;
     plan.is_old_alive = ctx.local_gossip.alive().contains(&old);
-    let has_no_data = plan.restores.is_empty() && plan.lost.is_empty() && plan.left_out.is_empty();
+    let has_no_data = plan.restores.is_empty()
+        && [&plan.lost, &plan.left_out, &plan.undecided].iter().all(|names| names.is_empty());
     if has_no_data && ctx.replica.read(|state| state.node(&old).is_none()) {
         return Err(Status::not_found(format!("no lost node {:?} is left to replace", request.old)));
     }
@@ -53,7 +63,7 @@ pub(super) async fn serve(call: BackupCall<'_>, request: v1::ReplaceNode) -> Res
         demote(call, old).await?;
         call.write(BackupChange::ReplaceNode { old, new, restores: replacement.restores }).await?;
     }
-    call.client.message(&plan).await
+    Ok(plan)
 }
 
 /// Also finds a removed node that still has volumes.
@@ -101,7 +111,7 @@ fn describe_replacement(
     plan.old_hostname = state.last_hostname(old).unwrap_or_default().to_owned();
     plan.left_out = replacement.left_out.iter().cloned().collect();
     plan.lost = replacement.lost.iter().cloned().collect();
-    plan.warnings.extend(replacement.warnings.iter().cloned());
+    plan.undecided = replacement.undecided.keys().cloned().collect();
     plan
 }
 

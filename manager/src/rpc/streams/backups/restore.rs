@@ -1,18 +1,23 @@
 //! Plans, begins and cancels the restore of a volume. The leader carries it out (`leader/restores.rs`).
 
-use super::BackupCall;
+use super::repository::with_inventory;
+use super::{BackupCall, given};
 use crate::rpc::backup_status::restore_failure;
 use crate::rpc::failure::refusal;
 use crate::rpc::streams::volumes::find_node;
 use std::collections::BTreeSet;
 use swarm_identity::random;
-use swarm_model::{Backup, Service, VolumeRestore};
-use swarm_planner::backups::{RestoreWish, plan_restore, shrinkage_warnings};
+use swarm_model::{Service, VolumeRestore};
+use swarm_planner::backups::{Inventory, PlannedRestores, RestoreWish, plan_restore};
 use swarm_proto::v1;
+use swarm_restic::Listing;
 use swarm_state::{BackupChange, Migrations, State};
 use tonic::Status;
 
-pub(super) async fn begin(call: BackupCall<'_>, request: v1::RestoreVolume) -> Result<(), Status> {
+pub(super) async fn begin(
+    call: BackupCall<'_>,
+    request: v1::RestoreVolume,
+) -> Result<v1::RestorePlan, Status> {
     let replica = &call.ctx.replica;
     let wish = RestoreWish {
         id: random::new_id(),
@@ -22,31 +27,69 @@ pub(super) async fn begin(call: BackupCall<'_>, request: v1::RestoreVolume) -> R
         new_name: given(&request.new_name),
     };
     let begun = replica.read(|state| state.active_restores().find(|record| is_same(record, wish)).cloned());
-    let backups = if begun.is_none() { call.backups().await? } else { Vec::new() };
-    let record = match begun {
-        Some(record) => record,
-        None => VolumeRestore { skips_migrations: request.skips_migrations, ..plan(call, &backups, wish)? },
+    let listing = if begun.is_none() { call.listing().await? } else { Listing::default() };
+    let PlannedRestores { restores, warnings } = match begun {
+        Some(record) => PlannedRestores { restores: vec![record], warnings: Vec::new() },
+        None => plan(call, &listing, wish, request.skips_migrations)?,
     };
-    replica.read(|state| call.permit.scope().check_restore(state, &record)).map_err(|e| refusal(&e))?;
-    let mut plan = replica.read(|state| describe(call, state, &[&record]));
-    if wish.at.is_none() {
-        plan.warnings.extend(shrinkage_warnings(&backups, &record.backup));
+    let check = |state: &State| {
+        restores.iter().try_for_each(|record| call.permit.scope().check_restore(state, record))
+    };
+    replica.read(check).map_err(|e| refusal(&e))?;
+    let mut plan = replica.read(|state| describe(call, state, &Vec::from_iter(&restores)));
+    call.add_advice(&mut plan, &restores, warnings, &listing);
+    for record in restores.into_iter().filter(|_| !request.dry_run) {
+        call.write(BackupChange::BeginRestore(record.into())).await?;
     }
-    if !request.dry_run {
-        call.write(BackupChange::BeginRestore(record)).await?;
-    }
-    call.client.message(&plan).await
+    Ok(plan)
 }
 
-fn plan(call: BackupCall<'_>, backups: &[Backup], wish: RestoreWish<'_>) -> Result<VolumeRestore, Status> {
+fn plan(
+    call: BackupCall<'_>,
+    listing: &Listing,
+    wish: RestoreWish<'_>,
+    skips_migrations: bool,
+) -> Result<PlannedRestores, Status> {
     // Other errors would tell a deployer about the volumes of other stacks.
-    if backups.iter().all(|backup| backup.volume(wish.name).is_none()) {
-        return Err(Status::not_found(format!(
-            "volume {:?} has no backup; `swarmctl volume backups` lists all",
-            wish.name
-        )));
+    if listing.backups.iter().all(|backup| backup.volume(wish.name).is_none()) {
+        let name = wish.name;
+        return Err(match listing.unreadable.len() {
+            0 => Status::not_found(format!(
+                "volume {name:?} has no backup; `swarmctl volume backups` lists all"
+            )),
+            count => Status::failed_precondition(format!(
+                "{count} of the repository's backups cannot be read, and the others lack volume {name:?}"
+            )),
+        });
     }
-    call.ctx.replica.read(|state| plan_restore(state, backups, wish)).map_err(restore_failure)
+    let mut planned = with_inventory(call.ctx, listing, |inventory| plan_restore(inventory, wish))
+        .map_err(restore_failure)?;
+    planned.restores.iter_mut().for_each(|record| record.skips_migrations = skips_migrations);
+    Ok(planned)
+}
+
+impl BackupCall<'_> {
+    /// Adds what only the repository knows. The plan begins with these restores.
+    pub(super) fn add_advice(
+        self,
+        plan: &mut v1::RestorePlan,
+        restores: &[VolumeRestore],
+        warnings: Vec<String>,
+        listing: &Listing,
+    ) {
+        plan.warnings.extend(warnings);
+        let earlier = |inventory: &Inventory<'_>| {
+            Vec::from_iter(restores.iter().map(|record| earlier_id(inventory, record)))
+        };
+        for (planned, earlier) in plan.restores.iter_mut().zip(with_inventory(self.ctx, listing, earlier)) {
+            planned.earlier = earlier.unwrap_or_default();
+        }
+    }
+}
+
+fn earlier_id(inventory: &Inventory<'_>, record: &VolumeRestore) -> Option<String> {
+    let name = record.volumes.values().next()?;
+    Some(inventory.of_volume(name, record.holder).before(&record.backup)?.short_id().to_owned())
 }
 
 pub(super) async fn cancel(call: BackupCall<'_>, name: &str) -> Result<(), Status> {
@@ -64,10 +107,6 @@ pub(super) async fn cancel(call: BackupCall<'_>, name: &str) -> Result<(), Statu
         call.write(BackupChange::CancelRestore(id)).await?;
     }
     Ok(())
-}
-
-fn given(text: &str) -> Option<&str> {
-    Some(text).filter(|text| !text.is_empty())
 }
 
 /// Repeating a command follows the restore that it has begun.
@@ -113,5 +152,7 @@ fn planned(call: BackupCall<'_>, state: &State, record: &VolumeRestore) -> v1::P
         backup: call.permit.scope().narrow_backup(state, record.backup.clone()).as_ref().map(Into::into),
         volumes: record.volumes.clone(),
         has_begun: state.restore(&record.id).is_some(),
+        hostname: state.hostname(record.node),
+        earlier: String::new(),
     }
 }

@@ -5,6 +5,7 @@ use super::mirrors::Mirrors;
 use crate::pause::Pause;
 use crate::service_tasks::is_volume_lost;
 use crate::streams::engine::engine_status;
+use crate::streams::volumes::await_confirmation;
 use crate::streams::volumes::local::LocalVolume;
 use futures::future::try_join_all;
 use std::collections::BTreeMap;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use swarm_archive::Pass;
 use swarm_model::{Backup, BackupPolicy, duration};
+use swarm_proto::stream::Stream;
 use swarm_proto::{required, v1};
 use swarm_restic::Restic;
 use tonic::{Code, Status};
@@ -38,6 +40,7 @@ pub(super) async fn serve(
     call: BackupCall<'_>,
     restic: &Restic,
     request: v1::CaptureVolumes,
+    stream: &mut Stream,
 ) -> Result<v1::StoredBackup, Status> {
     let draft = Backup::try_from(required("backup", request.backup)?)?;
     let capture = Capture {
@@ -48,6 +51,10 @@ pub(super) async fn serve(
         max_pause: Duration::from_millis(request.max_pause_ms.min(BackupPolicy::LONGEST_PAUSE_MS)),
     };
     let backup = capture.update_mirrors(&draft).await?;
+    if request.asks_before_upload {
+        stream.tx.message(&v1::Proceed {}).await?;
+        await_confirmation(stream).await?;
+    }
     capture.upload(restic, backup).await
 }
 

@@ -33,7 +33,8 @@ pub(in crate::streams) async fn serve(
     let restic = || Restic::new(request.repository.unwrap_or_default().into(), &host.config.state_dir);
     match required("action", request.action)? {
         Action::Capture(request) => {
-            stream.tx.message(&capture::serve(call, &restic()?, request).await?).await?
+            let stored = capture::serve(call, &restic()?, request, stream).await?;
+            stream.tx.message(&stored).await?
         }
         Action::Fetch(request) => restore::serve(call, &restic()?, request, stream).await?,
         Action::CheckFetch(request) => restore::check(call, &restic()?, &request).await?,

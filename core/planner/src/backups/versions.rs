@@ -1,0 +1,168 @@
+//! Says which programs have a volume's data open, and warns if a restore gives it to others.
+
+use crate::counts::{count_wanted, finished_slots};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use swarm_model::{
+    Backup, DataVersion, NodeId, Release, ReleaseResult, SavedVolume, Service, SlotResult, StoredSpec, Task,
+};
+use swarm_services::TaskTemplate;
+use swarm_spec::image;
+use swarm_state::State;
+
+/// The services that may write to the copy of a volume on this node.
+pub(super) fn writers<'s>(state: &'s State, node: NodeId, name: &'s str) -> Vec<&'s Service> {
+    let records = state.volumes_named(name).filter(|volume| volume.node == node);
+    let mounts =
+        |service: &&Service, slot| service.volumes_of(service.version, slot).iter().any(|own| own == name);
+    let users = records
+        .filter_map(|volume| state.service_named(&volume.service).filter(|user| mounts(user, volume.slot)));
+    let mut found = Vec::from_iter(users.filter(|user| writes(&user.spec, name)));
+    found.dedup_by_key(|service| service.id);
+    found
+}
+
+/// True unless the spec mounts the volume read-only.
+pub(super) fn writes(spec: &StoredSpec, name: &str) -> bool {
+    spec.backups.get(name).is_none_or(|policy| policy.is_writer)
+}
+
+pub(super) fn image_of(spec: &StoredSpec) -> String {
+    TaskTemplate::parse(&spec.template).unwrap_or_default().container.image
+}
+
+/// A deploy may or may not have pinned the digest.
+pub(super) fn is_same_image(one: &str, other: &str) -> bool {
+    match image::digest(one).zip(image::digest(other)) {
+        Some((own, theirs)) => own == theirs,
+        None => image::has_same_tag(one, other),
+    }
+}
+
+/// How a server fares on a copy. That of several servers is the greatest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Uptake {
+    /// It starts, or waits for something else than the data.
+    Unknown,
+    Failing,
+    Up,
+}
+
+/// `None` if no server should run, as when only jobs write to the copy.
+pub(super) fn uptake(state: &State, node: NodeId, name: &str, now_ms: u64) -> Option<Uptake> {
+    let should_run = |service: &&Service| {
+        let completed = finished_slots(state, service, SlotResult::Completed).len();
+        !service.spec.mode.is_job() && count_wanted(state, service, now_ms) > completed
+    };
+    let servers = writers(state, node, name).into_iter().filter(should_run);
+    servers.map(|server| uptake_of(state, server, node, now_ms)).max()
+}
+
+fn uptake_of(state: &State, server: &Service, node: NodeId, now_ms: u64) -> Uptake {
+    let is_failing = |task: &Task| task.node == node && task.wanted && task.status.failures > 0;
+    if up_tasks(state, server, node, now_ms).next().is_some() {
+        Uptake::Up
+    } else if state.tasks_of(&server.id).any(is_failing) {
+        Uptake::Failing
+    } else {
+        Uptake::Unknown
+    }
+}
+
+/// A task that has failed before has to prove itself.
+fn up_tasks<'s>(
+    state: &'s State,
+    service: &'s Service,
+    node: NodeId,
+    now_ms: u64,
+) -> impl Iterator<Item = &'s Task> {
+    let is_up = move |task: &Task| {
+        (task.is_running() && task.status.failures == 0)
+            || task.has_recorded_monitor_run(&service.spec, now_ms)
+            || task.status.is_periodic()
+    };
+    state.tasks_of(&service.id).filter(move |task| task.node == node && is_up(task))
+}
+
+/// Leaves `is_unproven` to the caller.
+pub(super) fn data_version(state: &State, node: NodeId, saved: &SavedVolume, now_ms: u64) -> DataVersion {
+    let mut version = DataVersion::default();
+    for service in writers(state, node, &saved.name) {
+        let running = up_tasks(state, service, node, now_ms).map(|task| task.version).max();
+        let spec = running.or(service.stable_version()).and_then(|version| service.spec_of(version));
+        version.images.insert(service.spec.name.to_string(), image_of(spec.unwrap_or(&service.spec)));
+    }
+    version.release = saved.stack.as_deref().and_then(|stack| release_in_effect(state, stack));
+    version
+}
+
+/// A rollback counts as the release to which it has returned.
+fn release_in_effect(state: &State, stack: &str) -> Option<u32> {
+    let last = releases(state, stack).rfind(|release| release.result == Some(ReleaseResult::Succeeded))?;
+    Some(last.restores.unwrap_or(last.number))
+}
+
+fn releases<'s>(state: &'s State, stack: &str) -> impl DoubleEndedIterator<Item = &'s Release> + use<'s> {
+    state.history(stack).into_iter().flat_map(|history| &history.releases).map(AsRef::as_ref)
+}
+
+/// What an operator should know before the services open this data.
+pub(super) fn version_warnings(state: &State, backup: &Backup, name: &str) -> Vec<String> {
+    let Some(saved) = backup.volume(name) else { return Vec::new() };
+    let id = backup.short_id();
+    if saved.version.is_unproven {
+        return Vec::from([format!(
+            "backup {id} of {name} was made while its service was not up or was migrating, so it may not start on that data"
+        )]);
+    }
+    let changed = saved.version.images.iter().filter_map(|(service, then)| other_image(state, service, then));
+    let mut differences = Vec::from_iter(changed);
+    differences.extend(undone_migrations(state, saved).filter(|_| differences.is_empty()));
+    let advice = advice(state, saved);
+    differences.into_iter().map(|how| format!("backup {id} of {name} {how}; {advice}")).collect()
+}
+
+fn other_image(state: &State, service: &str, then: &str) -> Option<String> {
+    let now = image_of(&state.service_named(&service.parse().ok()?)?.spec);
+    let shown = |image| {
+        if image::has_same_tag(then, &now) { with_short_digest(image) } else { image::without_digest(image) }
+    };
+    (!is_same_image(then, &now))
+        .then(|| format!("was written by {}, but {service} now has the image {}", shown(then), shown(&now)))
+}
+
+fn with_short_digest(image: &str) -> &str {
+    image.get(..image::without_digest(image).len() + "@sha256:".len() + 12).unwrap_or(image)
+}
+
+/// Migrations only lead forward.
+fn undone_migrations(state: &State, saved: &SavedVolume) -> Option<String> {
+    let stack = saved.stack.as_deref()?;
+    let then = saved.version.release?;
+    let now = release_in_effect(state, stack).filter(|now| *now < then)?;
+    let mut services = state.services().filter(|service| service.stack.as_deref() == Some(stack));
+    let has_migrations = services.any(|service| state.is_migration(service));
+    has_migrations.then(|| {
+        format!("has the migrations of release {then}, but the stack was rolled back to release {now}")
+    })
+}
+
+fn advice(state: &State, saved: &SavedVolume) -> String {
+    let stack = saved.stack.as_deref().unwrap_or_default();
+    let fitting =
+        releases(state, stack).filter(|release| release.is_rollback_target() && fits(release, saved));
+    match fitting.max_by_key(|release| Some(release.number) == saved.version.release) {
+        Some(Release { number, .. }) => {
+            format!("release {number} fits the data; to return to it, run `swarmctl stack rollback --to {number} {stack}`")
+        }
+        None => "no release in the stack's history fits the data; if the service rejects it, deploy the former image".into(),
+    }
+}
+
+fn fits(release: &Release, saved: &SavedVolume) -> bool {
+    saved.version.images.iter().all(|(name, image)| {
+        let service = release.services.iter().find(|(own, _)| own.as_str() == name);
+        service.is_some_and(|(_, then)| is_same_image(&image_of(&then.spec), image))
+    })
+}
