@@ -209,6 +209,7 @@ impl From<&model::VolumeNotice> for v1::VolumeNotice {
             model::VolumeNoticeKind::HidesImage => v1::VolumeNoticeKind::HidesImage,
             model::VolumeNoticeKind::LeftBehind => v1::VolumeNoticeKind::LeftBehind,
             model::VolumeNoticeKind::Deleted => v1::VolumeNoticeKind::Deleted,
+            model::VolumeNoticeKind::UsesCopy => v1::VolumeNoticeKind::UsesCopy,
         };
         Self { kind: kind.into(), target: notice.target.clone(), volume: notice.volume.clone() }
     }
@@ -223,6 +224,7 @@ impl v1::VolumeNotice {
             v1::VolumeNoticeKind::HidesImage => model::VolumeNoticeKind::HidesImage,
             v1::VolumeNoticeKind::LeftBehind => model::VolumeNoticeKind::LeftBehind,
             v1::VolumeNoticeKind::Deleted => model::VolumeNoticeKind::Deleted,
+            v1::VolumeNoticeKind::UsesCopy => model::VolumeNoticeKind::UsesCopy,
         };
         Some(model::VolumeNotice { kind, target: self.target.clone(), volume: self.volume.clone() })
     }

@@ -103,7 +103,7 @@ prop_compose! {
             local_binds: [None, Some(0)].map(|fingerprint| swarm_model::LocalBind { target: "/uploads".into(), fingerprint }).into(),
             unchanged_paths: vec!["/data".into()],
             missing: missing[attempts as usize % 3].clone(),
-            notices: [VolumeNoticeKind::HidesVolume, VolumeNoticeKind::HidesImage, VolumeNoticeKind::LeftBehind, VolumeNoticeKind::Deleted]
+            notices: [VolumeNoticeKind::HidesVolume, VolumeNoticeKind::HidesImage, VolumeNoticeKind::LeftBehind, VolumeNoticeKind::Deleted, VolumeNoticeKind::UsesCopy]
                 .map(|kind| VolumeNotice { kind, target: "/data".into(), volume: "0b".into() }).into(),
         };
         TaskStatus { state, message, container, exit_code, output, ports, failures, since_ms, is_prepared, attempts, last_attempt, data, has_exited_unattended: false, start: Default::default(),}

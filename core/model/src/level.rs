@@ -10,6 +10,8 @@ pub const SAFE_DEFAULTS_LEVEL: u32 = 13;
 pub const RESCHEDULE_LEVEL: u32 = 13;
 /// The first level at which nodes prepare the volumes that stand in for directories of a project.
 pub const PROJECT_VOLUMES_LEVEL: u32 = 13;
+/// The first level at which a node that lacks a bind mount of a project's files mounts a copy of them.
+pub const BIND_COPIES_LEVEL: u32 = 13;
 /// The first level at which nodes report where they have mounted shared file systems.
 pub const SHARES_LEVEL: u32 = 13;
 /// The first level at which the leader moves a task back to the services that it is linked to.

@@ -1,7 +1,7 @@
 //! A node reports a task's anonymous volumes, bind mounts and missing data with these types. `swarm_spec::DataMount` defines which mounts hold data.
 
 use crate::reported_text::one_line;
-use crate::{ANONYMOUS_VOLUMES_LEVEL, RESCHEDULE_LEVEL};
+use crate::{ANONYMOUS_VOLUMES_LEVEL, BIND_COPIES_LEVEL, RESCHEDULE_LEVEL};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -63,7 +63,7 @@ pub enum MissingData {
     Path(String),
 }
 
-/// Tells operators that an anonymous volume does not hold what they may expect.
+/// Tells operators that an anonymous volume or a bind mount does not hold what they may expect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeNotice {
     pub kind: VolumeNoticeKind,
@@ -82,6 +82,19 @@ pub enum VolumeNoticeKind {
     LeftBehind,
     /// `volume` was the slot's, but something else has deleted it.
     Deleted,
+    /// `volume` is the source of a bind mount. The node lacks it, so the container has the copy that a deploy has made.
+    UsesCopy,
+}
+
+impl VolumeNoticeKind {
+    fn level(self) -> u32 {
+        match self {
+            Self::HidesVolume | Self::HidesImage | Self::LeftBehind | Self::Deleted => {
+                ANONYMOUS_VOLUMES_LEVEL
+            }
+            Self::UsesCopy => BIND_COPIES_LEVEL,
+        }
+    }
 }
 
 impl VolumeNotice {
@@ -104,6 +117,10 @@ impl VolumeNotice {
             VolumeNoticeKind::Deleted => format!(
                 "service \"{service}\" has started without its earlier files at {target}, because the anonymous volume {volume} \
                  was deleted on {host}"
+            ),
+            VolumeNoticeKind::UsesCopy => format!(
+                "service \"{service}\" has a read-only copy from a deploy at {target}, because {volume} was missing on {host}; \
+                 to use that path again, put the files there and run `swarmctl service update --force {service}`"
             ),
         }
     }
@@ -140,6 +157,11 @@ impl DataStatus {
         !self.notices.is_empty() || !self.anonymous_paths.is_empty() || self.has_only_image_files
     }
 
+    /// The bind mounts for which the container has copies. Since `BIND_COPIES_LEVEL`.
+    pub fn used_copies(&self) -> impl Iterator<Item = &VolumeNotice> {
+        self.notices.iter().filter(|notice| notice.kind == VolumeNoticeKind::UsesCopy)
+    }
+
     /// True if it uses a field of `RESCHEDULE_LEVEL`.
     pub fn has_reschedule_fields(&self) -> bool {
         !self.local_binds.is_empty() || !self.unchanged_paths.is_empty()
@@ -154,6 +176,7 @@ impl DataStatus {
         let has_all_binds = self.local_binds.len() <= MAX_MOUNTS;
         let binds = self.local_binds.iter().take(reschedule_limit);
         let volumes = self.anonymous_volumes.iter().take(MAX_MOUNTS);
+        let notices = self.notices.iter().filter(|notice| notice.kind.level() <= level);
         Self {
             anonymous_volumes: volumes
                 .map(|volume| AnonymousVolume {
@@ -161,7 +184,7 @@ impl DataStatus {
                     target: one_line(&volume.target),
                 })
                 .collect(),
-            notices: self.notices.iter().take(limit).map(VolumeNotice::bounded).collect(),
+            notices: notices.take(MAX_MOUNTS).map(VolumeNotice::bounded).collect(),
             anonymous_paths: self.anonymous_paths.iter().take(limit).map(|path| one_line(path)).collect(),
             has_only_image_files: self.has_only_image_files && has_handover,
             local_binds: binds
@@ -193,4 +216,13 @@ impl fmt::Display for MissingData {
             Self::Path(path) => write!(f, "bind source \"{path}\" existed on this node, but is missing"),
         }
     }
+}
+
+#[cfg(test)]
+#[test]
+fn notice_that_older_managers_cannot_read_is_not_recorded() {
+    let notice = |kind| VolumeNotice { kind, target: "/a".into(), volume: "/srv/a".into() };
+    let notices = [VolumeNoticeKind::Deleted, VolumeNoticeKind::UsesCopy].map(notice).into();
+    let status = DataStatus { notices, ..DataStatus::default() };
+    assert_eq!([11, 12, 13].map(|level| status.bounded(level).notices.len()), [0, 1, 2]);
 }

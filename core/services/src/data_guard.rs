@@ -7,9 +7,9 @@ use alloc::collections::VecDeque;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
-use swarm_model::{AssignedTask, MissingData, ServiceId, is_derived_job, volume_name};
+use swarm_model::{AssignedTask, JobOrigin, MissingData, ServiceId, is_derived_job, volume_name};
 use swarm_spec::path::from_root;
-use swarm_spec::{DataKind, Mount, TaskTemplate};
+use swarm_spec::{BindCopy, DataKind, Mount, TaskTemplate};
 
 /// The label of a service whose tasks may move to nodes that do not have their local volumes.
 pub const LEAVES_VOLUMES: &str = "swarm.leave-volumes";
@@ -43,12 +43,25 @@ pub struct GuardedBind {
     /// True if the task could continue on another node that has the same files. A database could not, because a comparison
     /// may miss its last writes.
     pub may_have_copies: bool,
+    /// The files as they were at the last deploy.
+    pub deployed_copy: Option<BindCopy>,
+}
+
+/// What a node has at the source of a bind mount.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FoundSource {
+    Missing,
+    /// Only directories, such as those that an engine creates for missing sources.
+    WithoutFiles,
+    /// Or the node cannot tell.
+    WithFiles,
 }
 
 impl GuardedMounts {
     pub fn of_task(task: &AssignedTask, host: &Host) -> Result<Self, RequestError> {
         let mut guarded = Self::default();
         let container = TaskTemplate::parse(&task.template)?.container;
+        let copies = BindCopy::read_all(&task.service_labels, &container.mounts);
         let can_move = !task.is_job && task.slot != 0;
         for (given, expanded) in expanded_mounts(task, host)? {
             if given.is_storage_bind() {
@@ -60,6 +73,7 @@ impl GuardedMounts {
                     is_writable,
                     data_target,
                     may_have_copies: can_move && !is_data_directory(&container, &from_root(&given.target)),
+                    deployed_copy: copies.iter().find(|copy| copy.is_of(&given)).cloned(),
                 });
             } else {
                 guarded.volumes.extend(guarded_volume(task, &given, expanded.source));
@@ -159,6 +173,17 @@ impl SeenData {
         (bind.is_created || bind.is_writable) && self.0.contains(&Seen::Bind(task.service, bind.path.clone()))
     }
 
+    /// True if the container gets the [`GuardedBind::deployed_copy`], if there is one. A directory that the service has had on this node
+    /// was emptied on purpose, or is a share that is not mounted yet.
+    pub fn needs_copy(&self, task: &AssignedTask, bind: &GuardedBind, found: FoundSource) -> bool {
+        let service = JobOrigin::of(&task.service_labels).map_or(task.service, |origin| origin.service);
+        match found {
+            FoundSource::Missing => !self.awaits(task, bind),
+            FoundSource::WithoutFiles => !self.0.contains(&Seen::Bind(service, bind.path.clone())),
+            FoundSource::WithFiles => false,
+        }
+    }
+
     fn directory_of(&self, volume: &str) -> Option<DirectoryId> {
         self.0.iter().find_map(|seen| match seen {
             Seen::Volume(name, directory) if name == volume => Some(*directory),
@@ -232,6 +257,20 @@ mod tests {
     fn volume_with_its_files_elsewhere_may_be_created_again() {
         let device = r#""VolumeOptions": {"DriverConfig": {"Options": {"o": "bind", "device": "/srv"}}}"#;
         assert_eq!(with_mount(&format!(r#""Type": "volume", "Source": "data", {device}"#)).1.volumes, []);
+    }
+
+    #[test]
+    fn copy_stands_in_for_no_files_that_the_node_has_or_awaits() {
+        let found = [FoundSource::Missing, FoundSource::WithoutFiles, FoundSource::WithFiles];
+        for (is_created, once_seen) in [(true, [false, false, false]), (false, [true, false, false])] {
+            let options = format!(r#""ReadOnly": true, "BindOptions": {{"CreateMountpoint": {is_created}}}"#);
+            let (task, guarded) = with_mount(&format!(r#""Type": "bind", "Source": "/srv/conf", {options}"#));
+            let bind = &guarded.binds[0];
+            let mut seen = SeenData::default();
+            assert_eq!(found.map(|found| seen.needs_copy(&task, bind, found)), [true, true, false]);
+            seen.note_bind(&task, bind);
+            assert_eq!(found.map(|found| seen.needs_copy(&task, bind, found)), once_seen);
+        }
     }
 
     #[test]

@@ -12,7 +12,9 @@ use swarm_model::{
     ALLOW_FROM_LABEL, CANARY_LABEL, Discovery, JobOrigin, Labels, POLICY_MODE_LABEL, PRE_START_LABEL,
     SOCKET_LABEL, STACK_LABEL, ServiceMode, StoredSpec, volume_name,
 };
-use swarm_spec::{Healthcheck, MountType, RestartCondition, RestartPolicy, ServiceSpec, is_built_in_network};
+use swarm_spec::{
+    COPIES_LABEL, Healthcheck, MountType, RestartCondition, RestartPolicy, ServiceSpec, is_built_in_network,
+};
 
 /// Leaves room for a suffix in a DNS label.
 const MAX_NAME_PREFIX: usize = 45;
@@ -71,7 +73,9 @@ fn inherited_labels(of_service: &Labels, stack: Option<&str>) -> Labels {
     let inherited = of_service.iter().filter_map(|(key, value)| match key.as_str() {
         // Under another name, the steps would not be redacted.
         PRE_START_LABEL | CANARY_LABEL => None,
-        SOCKET_LABEL | ALLOW_FROM_LABEL | POLICY_MODE_LABEL => Some((key.clone(), value.clone())),
+        SOCKET_LABEL | ALLOW_FROM_LABEL | POLICY_MODE_LABEL | COPIES_LABEL => {
+            Some((key.clone(), value.clone()))
+        }
         _ => Some((format!("{INHERITED_LABEL_PREFIX}{key}"), value.clone())),
     });
     inherited.chain(stack.map(|stack| (STACK_LABEL.to_owned(), stack.to_owned()))).collect()

@@ -74,7 +74,9 @@ pub use data_changes::{
     DataChanges, LeftBehind, Neighbor, NewWriter, Predecessor, PredecessorKind, Revival, SecondWriter,
     ServiceFate, ServiceTransition, Storage, compare_data,
 };
-pub use data_guard::{DirectoryId, FoundVolume, GuardedBind, GuardedMounts, GuardedVolume, SeenData};
+pub use data_guard::{
+    DirectoryId, FoundSource, FoundVolume, GuardedBind, GuardedMounts, GuardedVolume, SeenData,
+};
 pub use document::{
     AcceptedService, DocumentError, FoundNetwork, ended_backup_warnings, has_same_route_labels, parse_stored,
     read_service, with_host_ips,
@@ -113,7 +115,7 @@ pub use replica_volumes::{
     SharedWrites, check_replica_writes, replica_volume_warning, unconfirmed_shared_writes,
 };
 pub use restart::restarts_after_unknown_exit;
-pub use schedule::{next_due_ms, read_backup_policy, read_backups};
+pub use schedule::{can_have_backups, check_backup_volume, next_due_ms, read_backup_policy, read_backups};
 pub use secrets_and_configs::{SecretOrConfigError, SecretOrConfigSpec, read_secret_or_config};
 pub use start_wait::StartFindings;
 pub use step_job::{StepPlace, step_job};
@@ -124,8 +126,8 @@ pub use stored_data::{
 };
 pub use swarm_spec::image::canonical as canonical_image;
 pub use swarm_spec::{
-    DataKind, DataMount, ProjectFiles, RestartCondition, RestartPolicy, TaskTemplate, check_canaries,
-    is_built_in_network, is_scratch, is_shared_file_system, may_differ_in_copies, name_in,
+    BindCopy, DataKind, DataMount, ProjectFiles, RestartCondition, RestartPolicy, TaskTemplate,
+    check_canaries, is_built_in_network, is_scratch, is_shared_file_system, may_differ_in_copies, name_in,
 };
 pub use unprivileged::describe_host_access;
 pub use work::{

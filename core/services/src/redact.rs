@@ -7,7 +7,7 @@ use crate::document::{parse_stored, whole_document};
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use swarm_model::{PRE_START_LABEL, StoredSpec};
-use swarm_spec::{ContainerSpec, Mount, NetworkAttachment, ServiceSpec, TaskTemplate};
+use swarm_spec::{COPIES_LABEL, ContainerSpec, Mount, NetworkAttachment, ServiceSpec, TaskTemplate};
 
 /// Labels with this prefix say which stack a service belongs to, and its image.
 const STACK_LABELS: &str = "com.docker.stack.";
@@ -17,7 +17,7 @@ const STACK_LABELS: &str = "com.docker.stack.";
 pub enum SpecView {
     Whole,
     /// For the read-only socket. Environment variables have only their names. Labels keep their values, which configure proxies,
-    /// except for the steps of the hook.
+    /// except for the steps of the hook and the keys of copied files.
     Catalog,
     /// Environment variables and labels have only their names.
     Viewer,
@@ -32,7 +32,7 @@ impl SpecView {
         let task = redact_task(task);
         let mut spec =
             ServiceSpec { name, labels, task, mode, update, rollback, endpoint, ..ServiceSpec::default() };
-        clear_steps(&mut spec.labels);
+        clear_private_labels(&mut spec.labels);
         if self == Self::Viewer {
             clear_values(&mut spec.labels);
             clear_values(&mut spec.task.container.labels);
@@ -82,7 +82,7 @@ fn redact_task(task: TaskTemplate) -> TaskTemplate {
 
 fn redact_container(container: ContainerSpec) -> ContainerSpec {
     let ContainerSpec { image, mut labels, env, mounts, secrets, configs, .. } = container;
-    clear_steps(&mut labels);
+    clear_private_labels(&mut labels);
     // An entry without `=` may be a value whose name was forgotten.
     let env = env.iter().filter_map(|entry| Some(entry.split_once('=')?.0.into())).collect();
     let mount = |Mount { kind, source, target, read_only, .. }| Mount {
@@ -96,10 +96,10 @@ fn redact_container(container: ContainerSpec) -> ContainerSpec {
     ContainerSpec { image, labels, env, mounts, secrets, configs, ..ContainerSpec::default() }
 }
 
-fn clear_steps(labels: &mut BTreeMap<String, String>) {
-    if let Some(steps) = labels.get_mut(PRE_START_LABEL) {
-        steps.clear();
-    }
+fn clear_private_labels(labels: &mut BTreeMap<String, String>) {
+    let private =
+        labels.iter_mut().filter(|(name, _)| [PRE_START_LABEL, COPIES_LABEL].contains(&name.as_str()));
+    private.for_each(|(_, value)| value.clear());
 }
 
 fn clear_values(labels: &mut BTreeMap<String, String>) {
@@ -115,8 +115,7 @@ mod tests {
     #[test]
     fn catalog_has_label_values_but_no_environment_or_arguments() {
         let container = json!({ "Image": "app:1", "Env": ["PW=s3cr3t"], "Args": ["s3cr3t"] });
-        let spec =
-            json!({ "Labels": { "host": "shop.test" }, "TaskTemplate": { "ContainerSpec": container } });
+        let spec = json!({ "Labels": { "host": "shop.test", COPIES_LABEL: "s3cr3t" }, "TaskTemplate": { "ContainerSpec": container } });
         let (stored, view) = (read(&spec).unwrap(), SpecView::Catalog);
         assert!(view.document(&stored).contains("shop.test"));
         for text in [view.document(&stored), view.template(&stored).unwrap()] {

@@ -12,6 +12,7 @@
 
 extern crate alloc;
 
+mod bind_copies;
 mod container;
 mod data;
 mod defaults;
@@ -34,6 +35,7 @@ mod shared_mounts;
 mod size;
 mod task;
 
+pub use bind_copies::{BindCopy, COPIES_LABEL};
 pub use container::{
     ConfigReference, ContainerSpec, Device, DeviceRequest, DnsConfig, Healthcheck, Isolation,
     SecretOrConfigTarget, SecretReference, Ulimit, capability_name,

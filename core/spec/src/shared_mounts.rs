@@ -1,7 +1,7 @@
 //! Finds the mounts through which a service can depend on running beside another one.
 
 use crate::path::from_root;
-use crate::{ContainerSpec, DataKind, Mount, TaskTemplate, is_within};
+use crate::{ContainerSpec, DataKind, Mount, TaskTemplate, is_scratch, is_within};
 use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{Comparison, Constraint, NodeProperty, StoredSpec, has_read_socket};
@@ -10,6 +10,11 @@ const ENGINE_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
 /// Agents mount these to look at their host. They would link the agent to every service with a directory below them.
 const HOST_VIEWS: [&str; 8] = ["/", "/etc", "/lib", "/tmp", "/usr", "/var", "/var/lib", "/var/log"];
 const ENGINE_DIRECTORY: &str = "/var/lib/docker";
+/// Every server has its own version of these paths and of those below them, or can do without their files.
+const OF_EVERY_HOST: &str = "/bin /boot /etc/ca-certificates /etc/group /etc/hostname /etc/hosts /etc/machine-id /etc/os-release \
+                             /etc/passwd /etc/pki/ca-trust /etc/resolv.conf /etc/ssl/certs /lib /lib64 /sbin /tmp /usr/bin /usr/lib \
+                             /usr/libexec /usr/local/bin/docker /usr/sbin /usr/share/ca-certificates /usr/share/zoneinfo /var/cache \
+                             /var/lib/containerd /var/lib/dbus /var/log";
 
 /// Names with placeholders are left out, because they differ between services or tasks.
 #[derive(Debug, Default)]
@@ -40,9 +45,10 @@ impl SharedMounts {
         }
         let template = spec.has_host_rights.then(|| TaskTemplate::parse(&spec.template).ok());
         let container = template.flatten().unwrap_or_default().container;
+        let directories = container.mounts.iter().filter_map(HostDirectory::of);
         Some(Self {
             volumes: spec.local_volumes.iter().filter(|name| !name.contains("{{")).cloned().collect(),
-            directories: container.mounts.iter().filter_map(HostDirectory::of).collect(),
+            directories: directories.filter(|directory| !directory.path.contains("{{")).collect(),
             finds_peers: container.has_engine_socket() && !uses_swarm_api(spec, &container),
             container,
         })
@@ -56,18 +62,24 @@ impl ContainerSpec {
 }
 
 impl HostDirectory {
-    fn of(mount: &Mount) -> Option<Self> {
+    /// The source of a bind mount, or the `device` of a local volume. `None` for the host's interfaces, and for a view of the whole host.
+    pub fn of(mount: &Mount) -> Option<Self> {
         let given = match mount.data_kind() {
             Some(DataKind::LocalVolume) => mount.volume.driver.options.get("device")?,
             _ => mount.is_storage_bind().then_some(&mount.source)?,
         };
         let path = from_root(&[given.as_str(), &mount.volume.subpath].join("/"));
         let is_view = HOST_VIEWS.contains(&path.as_str()) || is_within(&path, ENGINE_DIRECTORY);
-        (given.starts_with('/') && !given.contains("{{") && !is_view).then(|| Self {
+        (given.starts_with('/') && !is_view).then(|| Self {
             path,
             target: from_root(&mount.target),
             is_writable: !mount.read_only,
         })
+    }
+
+    /// True if a service would miss these files on a new server.
+    pub fn needs_backup(&self) -> bool {
+        !is_scratch(&self.target) && !OF_EVERY_HOST.split(' ').any(|own| is_within(&self.path, own))
     }
 
     /// True if some file may be in both.

@@ -74,6 +74,8 @@ pub struct ContainerSummary {
 pub struct ListedMount {
     /// Empty for a bind mount or a tmpfs.
     pub name: String,
+    /// The path on the host.
+    pub source: String,
     /// The path in the container.
     pub destination: String,
     #[serde(rename = "RW")]

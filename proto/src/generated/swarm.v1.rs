@@ -5008,6 +5008,8 @@ pub enum VolumeNoticeKind {
     LeftBehind = 3,
     /// the volume was the slot's, and is gone
     Deleted = 4,
+    /// `volume` is a host path that the node lacks, so the task has a copy; since feature level 13
+    UsesCopy = 5,
 }
 impl VolumeNoticeKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -5021,6 +5023,7 @@ impl VolumeNoticeKind {
             Self::HidesImage => "VOLUME_NOTICE_KIND_HIDES_IMAGE",
             Self::LeftBehind => "VOLUME_NOTICE_KIND_LEFT_BEHIND",
             Self::Deleted => "VOLUME_NOTICE_KIND_DELETED",
+            Self::UsesCopy => "VOLUME_NOTICE_KIND_USES_COPY",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -5031,6 +5034,7 @@ impl VolumeNoticeKind {
             "VOLUME_NOTICE_KIND_HIDES_IMAGE" => Some(Self::HidesImage),
             "VOLUME_NOTICE_KIND_LEFT_BEHIND" => Some(Self::LeftBehind),
             "VOLUME_NOTICE_KIND_DELETED" => Some(Self::Deleted),
+            "VOLUME_NOTICE_KIND_USES_COPY" => Some(Self::UsesCopy),
             _ => None,
         }
     }

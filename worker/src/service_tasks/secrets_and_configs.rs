@@ -46,6 +46,7 @@ pub(super) async fn provide(
         }
     }
     let in_container = |file: &TaskFile<'_>| ContainerFile {
+        is_copy: false,
         source: file.path.display().to_string(),
         target: file.used.target.clone(),
         relabel: access.needs_label.then_some(Relabel::Private),

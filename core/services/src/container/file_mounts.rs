@@ -6,9 +6,10 @@ use alloc::format;
 use swarm_spec::{Mount, MountType};
 
 pub fn add_file_mounts(host: &mut HostConfig, files: &[ContainerFile]) -> Result<(), RequestError> {
-    // `files` has their unpacked copies.
+    // `files` has the unpacked project files, and the copies that stand in for bind mounts.
     host.mounts.retain(|mount| !mount.has_project_files());
-    for ContainerFile { source, target, relabel } in files.iter().cloned() {
+    host.mounts.retain(|mount| files.iter().all(|file| !file.is_copy || file.target != mount.target));
+    for ContainerFile { source, target, relabel, .. } in files.iter().cloned() {
         if relabel.is_none() {
             let kind = Some(MountType::Bind);
             host.mounts.push(Mount { kind, source, target, read_only: true, ..Mount::default() });
@@ -27,7 +28,12 @@ pub fn add_file_mounts(host: &mut HostConfig, files: &[ContainerFile]) -> Result
 #[test]
 fn file_that_needs_a_label_is_relabeled_by_the_engine_or_rejected() {
     let file = |target: &str| {
-        [ContainerFile { source: "/run/0".into(), target: target.into(), relabel: Some(Relabel::Private) }]
+        [ContainerFile {
+            source: "/run/0".into(),
+            target: target.into(),
+            relabel: Some(Relabel::Private),
+            is_copy: false,
+        }]
     };
     let mut host = HostConfig::default();
     add_file_mounts(&mut host, &file("/etc/key")).unwrap();

@@ -72,6 +72,8 @@ pub struct ContainerFile {
     pub target: String,
     /// Set if the engine must give it an SELinux label.
     pub relabel: Option<Relabel>,
+    /// True if it takes the place of the bind mount at `target`.
+    pub is_copy: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -131,7 +131,12 @@ fn a_service_becomes_a_container_with_the_same_meaning() {
         ipv6: None,
         own_names: Vec::new(),
     };
-    let files = [ContainerFile { source: "/run/key".into(), target: "/etc/key".into(), relabel: None }];
+    let files = [ContainerFile {
+        source: "/run/key".into(),
+        target: "/etc/key".into(),
+        relabel: None,
+        is_copy: false,
+    }];
     let request =
         container_request(&task, &host(), &[network("front", 5), network("back", 6)], &files).unwrap();
     let body = &request.body;

@@ -13,7 +13,7 @@ use swarm_model::{
     Constraint, Discovery, DnsName, ImageRef, ImageRefError, PlacementRules, Platform, Protocol, PublishMode,
     Resources, ServiceNetwork, ServicePort, StoredSpec, UpdateRules,
 };
-use swarm_spec::{HookStep, Placement, Port, PortProtocol, ServiceSpec, TaskTemplate, UpdateConfig};
+use swarm_spec::{HookStep, Placement, Port, PortProtocol, ServiceSpec, UpdateConfig};
 
 const NS_PER_MS: u64 = 1_000_000;
 
@@ -51,7 +51,7 @@ pub fn stored_spec(
         schedule: None,
         backups: BTreeMap::new(),
         routes: Vec::new(),
-        images: cluster_images(&task, steps)?,
+        images: cluster_images(spec, steps)?,
         has_project_files: task.project_files().next().is_some(),
         has_project_volumes: !ProjectVolumeMount::of_task(&task).is_empty(),
         checked_volumes: Vec::new(),
@@ -64,10 +64,12 @@ pub fn service_name(name: &str) -> Result<DnsName, DocumentError> {
     name.parse().map_err(|_| if name.len() > 63 { DocumentError::LongName } else { DocumentError::Name })
 }
 
-fn cluster_images(task: &TaskTemplate, steps: &[HookStep]) -> Result<Vec<ImageRef>, ImageRefError> {
+fn cluster_images(spec: &ServiceSpec, steps: &[HookStep]) -> Result<Vec<ImageRef>, ImageRefError> {
+    let task = &spec.task;
     let of_steps = steps.iter().map(|step| step.image.as_str());
     let names = task.images().chain(of_steps).map(str::trim).filter(|name| ImageRef::is_meant_by(name));
-    let of_files = task.project_files().map(|(_, files)| Ok(files.image));
+    let copies = spec.bind_copies().into_iter().map(|copy| copy.files);
+    let of_files = task.project_files().map(|(_, files)| files).chain(copies).map(|files| Ok(files.image));
     names.map(str::parse).chain(of_files).collect::<Result<BTreeSet<ImageRef>, _>>().map(Vec::from_iter)
 }
 

@@ -20,7 +20,7 @@ pub fn read_backups(spec: &ServiceSpec) -> Result<BTreeMap<String, BackupPolicy>
             format!("label {key:?} has no effect; put `x-backup` on the volume, or {BACKUP_LABEL_PREFIX}VOLUME on the service")
         })?;
         let policy =
-            check_volume(spec, source).map_err(String::from).and_then(|()| read_backup_policy(value));
+            check_backup_volume(spec, source).map_err(String::from).and_then(|()| read_backup_policy(value));
         let policy = policy.map_err(|why| format!("cannot back up volume {source:?}: {why}"))?;
         let is_writer =
             spec.task.container.mounts.iter().any(|mount| mount.source == source && !mount.read_only);
@@ -29,21 +29,35 @@ pub fn read_backups(spec: &ServiceSpec) -> Result<BTreeMap<String, BackupPolicy>
     Ok(policies)
 }
 
-fn check_volume(spec: &ServiceSpec, source: &str) -> Result<(), &'static str> {
+/// The error says why the service cannot have backups of this volume, and what to do.
+pub fn check_backup_volume(spec: &ServiceSpec, source: &str) -> Result<(), &'static str> {
     let mount = spec.task.container.mounts.iter().find(|mount| mount.source == source);
     let mount = mount.ok_or("the service does not mount it")?;
     let is_local = spec.task.local_volumes().iter().any(|local| local == source);
     let mut placeholders = source.split("{{").skip(1).filter_map(|rest| rest.split_once("}}"));
     if !is_local || !mount.volume.driver.options.is_empty() {
         Err("only local volumes without driver options have backups; use the tools of the storage behind it")
-    } else if spec.mode.resolve().is_some_and(|mode| mode.is_global()) {
-        Err("a global service has a separate volume on each node; use a replicated service")
-    } else if spec.labels.get(LEAVES_VOLUMES).is_some_and(|value| yes_or_no(value) == Some(true)) {
-        Err("with swarm.leave-volumes, an empty volume would become the latest backup; remove that label")
+    } else if let Some(why) = obstacle_of_service(spec) {
+        Err(why)
     } else if placeholders.any(|(name, _)| ![".Task.Slot", ".Service.Name"].contains(&name.trim())) {
         Err("its name would differ on another node; use only the placeholders .Task.Slot and .Service.Name")
     } else {
         Ok(())
+    }
+}
+
+/// False if no volume of this service could have backups.
+pub fn can_have_backups(spec: &ServiceSpec) -> bool {
+    obstacle_of_service(spec).is_none()
+}
+
+fn obstacle_of_service(spec: &ServiceSpec) -> Option<&'static str> {
+    if spec.mode.resolve().is_some_and(|mode| mode.is_global()) {
+        Some("a global service has a separate volume on each node; use a replicated service")
+    } else if spec.labels.get(LEAVES_VOLUMES).is_some_and(|value| yes_or_no(value) == Some(true)) {
+        Some("with swarm.leave-volumes, an empty volume would become the latest backup; remove that label")
+    } else {
+        None
     }
 }
 

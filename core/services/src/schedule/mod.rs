@@ -3,7 +3,7 @@
 mod backups;
 mod zoned;
 
-pub use backups::{read_backup_policy, read_backups};
+pub use backups::{can_have_backups, check_backup_volume, read_backup_policy, read_backups};
 
 use alloc::format;
 use alloc::string::{String, ToString};

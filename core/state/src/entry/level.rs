@@ -8,13 +8,13 @@ use super::services::{ServiceChange, TaskChange, UpdateService, Verdict};
 use super::volumes::MoveStep;
 use super::{Command, CreateNetwork, NewEndpoint};
 use swarm_model::{
-    ANONYMOUS_VOLUMES_LEVEL, BACKUPS_LEVEL, CRASH_GRACE_LEVEL, DATA_LEVEL, DEPLOYER_LEVEL, DnsName,
-    FIRST_RELEASED_LEVEL, FULL_DISK_LEVEL, FailureReason, GROWTH_LEVEL, HAND_OVER_LEVEL, IMAGES_LEVEL,
-    IPV6_DISABLED_LEVEL, KEPT_TASKS_LEVEL, LOGIN_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL, ORPHANS_LEVEL,
-    POLICY_LEVEL, REACHABILITY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RELEASE_RUNS_LEVEL, RELEASES_LEVEL,
-    RESCHEDULE_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SAFE_DEFAULTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL,
-    SHARES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, TUNNELS_LEVEL, TaskStatus, USER_RENEWAL_LEVEL,
-    VOLUME_MOVES_LEVEL, highest_level,
+    ANONYMOUS_VOLUMES_LEVEL, BACKUPS_LEVEL, BIND_COPIES_LEVEL, CRASH_GRACE_LEVEL, DATA_LEVEL, DEPLOYER_LEVEL,
+    DnsName, FIRST_RELEASED_LEVEL, FULL_DISK_LEVEL, FailureReason, GROWTH_LEVEL, HAND_OVER_LEVEL,
+    IMAGES_LEVEL, IPV6_DISABLED_LEVEL, KEPT_TASKS_LEVEL, LOGIN_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL,
+    ORPHANS_LEVEL, POLICY_LEVEL, REACHABILITY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RELEASE_RUNS_LEVEL,
+    RELEASES_LEVEL, RESCHEDULE_LEVEL, RESTARTS_LEVEL, ROUTES_LEVEL, SAFE_DEFAULTS_LEVEL, SCHEDULES_LEVEL,
+    SERVICES_LEVEL, SHARES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL, TUNNELS_LEVEL, TaskStatus,
+    USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
 };
 
 impl Command {
@@ -122,7 +122,10 @@ impl Command {
                 let has_start = report.tasks.iter().any(|(_, status)| reports_start(status));
                 let has_local_files =
                     report.tasks.iter().any(|(_, status)| status.data.has_reschedule_fields());
+                let has_copies =
+                    report.tasks.iter().any(|(_, status)| status.data.used_copies().next().is_some());
                 highest_level(&[
+                    (has_copies, BIND_COPIES_LEVEL),
                     (has_start, SAFE_DEFAULTS_LEVEL),
                     (has_local_files, RESCHEDULE_LEVEL),
                     (has_data, DATA_LEVEL),

@@ -113,6 +113,11 @@ pub(crate) struct KnownTask {
     pub(crate) container_name: String,
 }
 
+fn copy_message(status: &TaskStatus) -> Option<String> {
+    let path = &status.data.used_copies().next()?.volume;
+    Some(format!("has a read-only copy of {path}, which the node lacked"))
+}
+
 impl TaskBoard {
     pub(crate) fn new(config: &WorkerConfig, takes_tasks: bool) -> Self {
         Self {
@@ -159,7 +164,7 @@ impl TaskBoard {
         if status.state == TaskState::Running && status.message.is_empty() {
             status.message = self.with(task, |known| match (&known.paused, status.exit_code) {
                 (Some(_), _) => "the container is paused".to_owned(),
-                (None, None) => known.image_warning.clone(),
+                (None, None) => copy_message(&status).unwrap_or_else(|| known.image_warning.clone()),
                 (None, Some(_)) => String::new(),
             });
         }

@@ -129,6 +129,7 @@ mod tests {
                 is_writable: true,
                 data_target: Some("/data".into()),
                 may_have_copies,
+                deployed_copy: None,
             };
             let runner = Arc::new(Notify::new());
             let path = HostPath::new(root.into(), &bind.path);

@@ -20,7 +20,7 @@ use crate::context::WorkerContext;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
 use swarm_model::{AssignedTask, MissingData};
-use swarm_services::{FoundVolume, GuardedMounts, GuardedVolume};
+use swarm_services::{BindCopy, FoundVolume, GuardedMounts, GuardedVolume};
 
 /// Call this when a move or an import has replaced the volume's directory.
 pub(crate) async fn note_replaced_volume(host: &WorkerContext, docker: &DockerClient, name: &str) {
@@ -58,7 +58,7 @@ pub(super) async fn check(
     for bind in mounts.binds {
         let is_awaited = seen.read(|seen| seen.awaits(task, &bind));
         // Otherwise the engine would reject a held task only after its predecessor has stopped.
-        let is_required = task.is_held && !bind.is_created;
+        let is_required = task.is_held && !bind.is_created && bind.deployed_copy.is_none();
         if (is_awaited || is_required) && probe::path_exists(docker, &bind.path).await == Some(false) {
             return Err(match is_awaited {
                 true => StartError::MissingData(MissingData::Path(bind.path)),
@@ -67,4 +67,21 @@ pub(super) async fn check(
         }
     }
     Ok(())
+}
+
+/// The copies that the task's next container gets in place of bind mounts.
+pub(super) async fn needed_copies(
+    host: &WorkerContext,
+    docker: &DockerClient,
+    task: &AssignedTask,
+) -> Result<Vec<BindCopy>, StartError> {
+    let mounts = GuardedMounts::of_task(task, &this_host(host, docker)).map_err(StartError::refused)?;
+    let mut needed = Vec::new();
+    for bind in mounts.binds.into_iter().filter(|bind| bind.deployed_copy.is_some()) {
+        let found = probe::source(docker, &bind.path).await;
+        if host.task_board.seen_data.read(|seen| seen.needs_copy(task, &bind, found)) {
+            needed.extend(bind.deployed_copy);
+        }
+    }
+    Ok(needed)
 }

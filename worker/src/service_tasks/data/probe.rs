@@ -4,7 +4,7 @@ use rustix::fs::{Dir, Mode, OFlags, ResolveFlags, openat, openat2};
 use rustix::io::Errno;
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
@@ -12,7 +12,7 @@ use swarm_archive::Outline;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
 use swarm_netns::file_system_type;
-use swarm_services::{DirectoryId, FoundVolume, is_shared_file_system, may_differ_in_copies};
+use swarm_services::{DirectoryId, FoundSource, FoundVolume, is_shared_file_system, may_differ_in_copies};
 use tokio::task::spawn_blocking;
 
 pub(super) async fn volume(docker: &DockerClient, name: &str) -> Result<FoundVolume, DockerError> {
@@ -41,6 +41,12 @@ fn look_into(directory: &Path) -> io::Result<FoundVolume> {
 /// `None` if this daemon cannot tell. Like the engine, it waits for a network file system that hangs.
 pub(super) async fn path_exists(docker: &DockerClient, path: &str) -> Option<bool> {
     HostPath::of_engine(docker, path).ok()?.blocking(HostPath::exists).await.ok()?
+}
+
+/// Waits like [`path_exists`].
+pub(super) async fn source(docker: &DockerClient, path: &str) -> FoundSource {
+    let Ok(path) = HostPath::of_engine(docker, path) else { return FoundSource::WithFiles };
+    path.blocking(HostPath::look_for_files).await.unwrap_or(FoundSource::WithFiles)
 }
 
 /// The source of a bind mount. Each method opens it again, so that its disk can be unmounted, and blocks while a share hangs.
@@ -100,6 +106,16 @@ impl HostPath {
         Some(FoundPath::WithFiles { is_shared: kind.is_some_and(|kind| is_shared_file_system(&kind)) })
     }
 
+    fn look_for_files(&self) -> FoundSource {
+        if self.exists() == Some(false) {
+            return FoundSource::Missing;
+        }
+        match self.open().and_then(|opened| has_only_directories(&opened)) {
+            Ok(true) => FoundSource::WithoutFiles,
+            Ok(false) | Err(_) => FoundSource::WithFiles,
+        }
+    }
+
     /// `None` if the directory cannot be compared with copies.
     pub(crate) fn outline(&self) -> io::Result<Option<Outline>> {
         Outline::of(&self.open()?, may_differ_in_copies)
@@ -119,6 +135,24 @@ pub(super) fn is_empty(directory: &File) -> Result<bool, Errno> {
     for entry in entries {
         if !matches!(entry?.file_name().to_bytes(), b"." | b"..") {
             return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn has_only_directories(opened: &File) -> io::Result<bool> {
+    /// An engine creates only the few directories that mounts name.
+    const MAX_DIRECTORIES: usize = 256;
+    let mut pending = vec![PathBuf::from(format!("/proc/self/fd/{}", opened.as_raw_fd()))];
+    let mut count = 0;
+    while let Some(directory) = pending.pop() {
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            count += 1;
+            if count > MAX_DIRECTORIES || !entry.file_type()?.is_dir() {
+                return Ok(false);
+            }
+            pending.push(entry.path());
         }
     }
     Ok(true)
@@ -147,6 +181,17 @@ mod tests {
             ["/link", "/etc"].map(|path| HostPath::new(root.path().into(), path).exists()),
             [Some(true), Some(false)]
         );
+    }
+
+    #[test]
+    fn directories_that_an_engine_may_have_created_count_as_no_files() {
+        use FoundSource::{Missing, WithFiles, WithoutFiles};
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir_all(root.path().join("srv/conf/sites")).unwrap();
+        fs::write(root.path().join("srv/file"), "").unwrap();
+        let found = ["/none", "/srv/conf", "/srv/file", "/"]
+            .map(|path| HostPath::new(root.path().into(), path).look_for_files());
+        assert_eq!(found, [Missing, WithoutFiles, WithFiles, WithFiles]);
     }
 
     #[test]

@@ -6,12 +6,13 @@ use super::poller::{LONGEST_PAUSE, Poller};
 use super::probe::{self, HostPath};
 use crate::context::WorkerContext;
 use crate::service_tasks::start::this_host;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use swarm_engine::api::ContainerDetails;
 use swarm_engine::client::DockerClient;
 use swarm_engine::transport::DockerError;
-use swarm_model::{AnonymousVolume, AssignedTask, DataStatus};
+use swarm_model::{AnonymousVolume, AssignedTask, DataStatus, VolumeNotice, VolumeNoticeKind};
 use swarm_services::{FoundVolume, GuardedBind, GuardedMounts};
 use tokio::sync::Notify;
 
@@ -61,14 +62,18 @@ impl DataWatch {
             let mounts = GuardedMounts::of_task(task, &this_host(host, docker)).unwrap_or_default();
             let named = mounts.volumes.into_iter().map(|volume| Watched::Named(volume.name));
             let anonymous = anonymous_volumes(container);
+            // A directory that the container has not got must not count as one that the service has had.
+            let (copied, bound): (Vec<_>, Vec<_>) =
+                mounts.binds.into_iter().partition(|bind| has_copy(host, container, bind));
+            let mut notices = find_notices(host, docker, task, &anonymous).await;
+            notices.extend(copied.into_iter().filter_map(copy_notice));
             let found = DataStatus {
-                notices: find_notices(host, docker, task, &anonymous).await,
+                notices,
                 anonymous_paths: anonymous.iter().map(|volume| volume.target.clone()).collect(),
                 ..DataStatus::default()
             };
             let empty = named.chain(anonymous.into_iter().map(Watched::Anonymous)).collect();
-            let binds =
-                mounts.binds.into_iter().filter_map(|bind| watch_bind(host, docker, task, bind)).collect();
+            let binds = bound.into_iter().filter_map(|bind| watch_bind(host, docker, task, bind)).collect();
             *self = Self { container: container.id.clone(), empty, binds, found, ..Self::default() };
         }
         let with_files_before = self.found.anonymous_volumes.len();
@@ -119,6 +124,21 @@ impl DataWatch {
         }
         Ok(false)
     }
+}
+
+fn has_copy(host: &WorkerContext, container: &ContainerDetails, bind: &GuardedBind) -> bool {
+    let Some(copy) = &bind.deployed_copy else { return false };
+    let mut mounts =
+        container.mounts.iter().filter(|mount| Path::new(&mount.destination) == Path::new(&copy.target));
+    mounts.any(|mount| Path::new(&mount.source).starts_with(host.config.project_files_dir()))
+}
+
+fn copy_notice(bind: GuardedBind) -> Option<VolumeNotice> {
+    Some(VolumeNotice {
+        kind: VolumeNoticeKind::UsesCopy,
+        target: bind.deployed_copy?.target,
+        volume: bind.path,
+    })
 }
 
 fn watch_bind(

@@ -4,6 +4,7 @@ mod tree;
 
 pub(crate) use tree::remove_except as remove_project_files_except;
 
+use super::data::needed_copies;
 use super::secrets_and_configs::{file_access, needs_files};
 use super::start::{StartError, blob_source};
 use crate::cluster::task_board::Undelivered;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use swarm_engine::client::DockerClient;
 use swarm_images::project_files::Sealed;
 use swarm_model::{AssignedTask, FailureReason, TaskId};
-use swarm_services::{ContainerFile, ProjectFiles, Relabel, TaskTemplate};
+use swarm_services::{BindCopy, ContainerFile, ProjectFiles, Relabel, TaskTemplate};
 use tokio::task::spawn_blocking;
 use tree::Tree;
 
@@ -24,7 +25,9 @@ pub(super) async fn provide(
     task: &AssignedTask,
 ) -> Result<Vec<ContainerFile>, StartError> {
     let template = TaskTemplate::parse(&task.template).map_err(StartError::refused)?;
-    let mounts: Vec<_> = template.project_files().collect();
+    let copies = needed_copies(host, docker, task).await?;
+    let copied = copies.iter().map(|copy| (copy.target.as_str(), copy.files.clone()));
+    let mounts: Vec<_> = template.project_files().chain(copied).collect();
     if mounts.is_empty() {
         return Ok(Vec::new());
     }
@@ -37,6 +40,7 @@ pub(super) async fn provide(
             source: tree.source().display().to_string(),
             target: target.into(),
             relabel,
+            is_copy: copies.iter().any(|copy| copy.target == target),
         });
         if !tree.is_complete() {
             install(host, task.id, &files, tree).await?;
@@ -102,15 +106,16 @@ fn needed_trees(host: &WorkerContext) -> Option<BTreeSet<String>> {
     if !assignments.is_from_manager() && host.cluster.departure.get().is_none() {
         return None;
     }
-    let tasks: Vec<_> = assignments
-        .read(|assigned| assigned.tasks.values().map(|task| (task.id, task.template.clone())).collect());
-    let templates: BTreeSet<_> =
-        tasks.into_iter().filter(|(id, _)| needs_files(host, *id)).map(|(_, template)| template).collect();
+    let spec_of = |task: &AssignedTask| (task.id, (task.template.clone(), task.service_labels.clone()));
+    let tasks: Vec<_> = assignments.read(|assigned| assigned.tasks.values().map(spec_of).collect());
+    let specs: BTreeSet<_> =
+        tasks.into_iter().filter(|(id, _)| needs_files(host, *id)).map(|(_, spec)| spec).collect();
     let mut needed = BTreeSet::new();
-    for template in templates {
-        needed.extend(
-            TaskTemplate::parse(&template).ok()?.project_files().map(|(_, files)| tree::name(&files)),
-        );
+    for (template, labels) in specs {
+        let template = TaskTemplate::parse(&template).ok()?;
+        let copies = BindCopy::read_all(&labels, &template.container.mounts);
+        needed.extend(template.project_files().map(|(_, files)| tree::name(&files)));
+        needed.extend(copies.iter().map(|copy| tree::name(&copy.files)));
     }
     Some(needed)
 }
