@@ -1,7 +1,7 @@
 //! Reads `x-backup`, and stores it in a label of each service that mounts the volume. A change of it thus replaces no container.
 
 use crate::At;
-use crate::fields::{Fields, Findings};
+use crate::fields::{Fields, Findings, flag};
 use crate::keys;
 use crate::yaml::Value;
 use swarm_model::BACKUP_LABEL_PREFIX;
@@ -11,12 +11,28 @@ use swarm_spec::ServiceSpec;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VolumeBackup {
     pub at: At,
-    label: String,
+    pub label: String,
 }
 
-pub fn read(volume: &Fields<'_>) -> Option<VolumeBackup> {
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BackupSetting {
+    Unset,
+    Off,
+    On(VolumeBackup),
+}
+
+impl BackupSetting {
+    pub fn backup(&self) -> Option<&VolumeBackup> {
+        match self {
+            Self::On(backup) => Some(backup),
+            Self::Unset | Self::Off => None,
+        }
+    }
+}
+
+pub fn read(volume: &Fields<'_>) -> BackupSetting {
     if !volume.has_key("x-backup") {
-        return None;
+        return BackupSetting::Unset;
     }
     let node = volume.peek("x-backup");
     let at = node.map_or(volume.at, |node| node.at);
@@ -25,11 +41,14 @@ pub fn read(volume: &Fields<'_>) -> Option<VolumeBackup> {
         _ => volume.text("x-backup"),
     };
     let label = label.unwrap_or_default();
+    if flag(&label) == Some(false) || ["none", "off"].contains(&label.as_str()) {
+        return BackupSetting::Off;
+    }
     if let Err(error) = read_backup_policy(&label) {
         volume.findings.error(at, format!("`x-backup`: {error}"));
-        return None;
+        return BackupSetting::Unset;
     }
-    Some(VolumeBackup { at, label })
+    BackupSetting::On(VolumeBackup { at, label })
 }
 
 fn long_form(fields: &Fields<'_>) -> String {

@@ -1,7 +1,7 @@
 //! Finds the top-level `volumes` that give the volume of a project's directory its backups, such as `dir.data` for `./data`. Only a
 //! deploy can tell whether the directory becomes that volume.
 
-use crate::backups::VolumeBackup;
+use crate::backups::BackupSetting;
 use crate::fields::Findings;
 use crate::objects::{Volume, with_namespace};
 use std::collections::BTreeMap;
@@ -11,7 +11,9 @@ use swarm_spec::ServiceSpec;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeclaredVolume {
     pub(crate) name: String,
-    pub(crate) backup: Option<VolumeBackup>,
+    /// As in `./data`.
+    pub(crate) path: String,
+    pub(crate) backup: BackupSetting,
 }
 
 /// Leaves out those that a service mounts by their key.
@@ -24,7 +26,8 @@ pub fn find<'s>(
     let mut found = Vec::new();
     for (key, volume) in volumes {
         let name = format!("{stack}_{key}");
-        if project_volume_path(stack, &name).is_none() || is_mounted(specs.clone(), &volume.name) {
+        let Some(path) = project_volume_path(stack, &name) else { continue };
+        if is_mounted(specs.clone(), &volume.name) {
             continue;
         }
         let driver = &volume.options.driver;
@@ -36,7 +39,7 @@ pub fn find<'s>(
             );
             findings.error(volume.at, text);
         }
-        found.push(DeclaredVolume { name, backup: volume.backup.clone() });
+        found.push(DeclaredVolume { name, path, backup: volume.backup.clone() });
     }
     found
 }

@@ -24,6 +24,8 @@ pub struct Findings {
     pub errors: RefCell<Vec<Problem>>,
     /// Keys that have no effect, and why.
     pub notes: RefCell<Vec<Problem>>,
+    /// What a user may rely on, and does not get.
+    pub warnings: RefCell<Vec<Problem>>,
     /// The variables without a value and without a default.
     pub unset_variables: VariableUses,
     /// The variables that are set to the empty string.
@@ -57,6 +59,10 @@ impl Findings {
 
     pub fn note(&self, at: At, text: impl Into<String>) {
         self.notes.borrow_mut().push(Problem::new(at, text));
+    }
+
+    pub fn warn(&self, at: At, text: impl Into<String>) {
+        self.warnings.borrow_mut().push(Problem::new(at, text));
     }
 
     /// Reports an option of a short syntax that the reader did not apply. Compose accepts any option, so an unknown one is not an error.
@@ -111,6 +117,11 @@ impl<'n> Fields<'n> {
     /// A missing value counts as an empty mapping.
     pub fn new(node: &'n Node, section: &'static Section, findings: &'n Findings) -> Self {
         Self { at: node.at, section, entries: entries(node, findings), taken: RefCell::default(), findings }
+    }
+
+    /// The same mapping, for a value whose problems the caller judges.
+    pub fn with_findings(&self, findings: &'n Findings) -> Self {
+        Self { taken: RefCell::default(), findings, ..*self }
     }
 
     /// Keys without a value count as missing.
@@ -283,7 +294,7 @@ fn intended_extension(key: &str) -> Option<&'static str> {
     if is_near("x-ports") || matches!(key, "x-route" | "x-routes") {
         Some("HTTP routes belong directly under a service, as `x-ports`")
     } else if is_near("x-backup") {
-        Some("backups belong under a volume of the top-level `volumes`, as `x-backup`")
+        Some("backups belong at the top of the file or under one of its `volumes`, as `x-backup`")
     } else if is_near("x-canary") || key == "x-canaries" {
         Some("canaries belong under `deploy.update_config`, as `x-canary`")
     } else {

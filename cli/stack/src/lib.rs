@@ -55,6 +55,7 @@ mod sections;
 mod service;
 mod shape;
 mod stack;
+mod stack_backup;
 mod substitutions;
 mod tmpfs;
 mod values;

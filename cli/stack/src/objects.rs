@@ -1,7 +1,7 @@
 //! The volumes of a stack, and what they have in common with its networks, secrets and configs.
 
 use crate::At;
-use crate::backups::{self, VolumeBackup};
+use crate::backups::{self, BackupSetting, VolumeBackup};
 use crate::fields::{self, Fields, Findings};
 use crate::inputs::Inputs;
 use crate::keys::{self, Section};
@@ -16,12 +16,13 @@ pub struct Volume {
     pub options: VolumeOptions,
     /// The positions of the values that say where its data is stored.
     pub locations: Vec<At>,
-    pub backup: Option<VolumeBackup>,
+    pub backup: BackupSetting,
+    pub is_external: bool,
 }
 
 /// The volumes with `x-backup`, by their full names.
 pub fn backed_up(volumes: &BTreeMap<String, Volume>) -> impl Iterator<Item = (&str, &VolumeBackup)> {
-    volumes.values().filter_map(|volume| Some((volume.name.as_str(), volume.backup.as_ref()?)))
+    volumes.values().filter_map(|volume| Some((volume.name.as_str(), volume.backup.backup()?)))
 }
 
 /// The objects of a top-level section.
@@ -88,7 +89,7 @@ fn volume(key: &str, fields: &Fields<'_>, inputs: &Inputs<'_>) -> Volume {
     let backup = backups::read(fields);
     if is_external {
         ignore_for_external(fields, &keys::VOLUME);
-        return Volume { at, name, locations, backup, options: VolumeOptions::default() };
+        return Volume { at, name, locations, backup, is_external, options: VolumeOptions::default() };
     }
     let mut driver = Driver {
         name: fields.text("driver").unwrap_or_default(),
@@ -111,6 +112,7 @@ fn volume(key: &str, fields: &Fields<'_>, inputs: &Inputs<'_>) -> Volume {
         name,
         locations,
         backup,
+        is_external,
         options: VolumeOptions { labels, driver, ..VolumeOptions::default() },
     }
 }

@@ -15,7 +15,7 @@ use crate::secrets_and_configs::{load_used, read_secrets_and_configs};
 use crate::service::read_service;
 use crate::stack::{Stack, StackService};
 use crate::yaml::{Entry, Node};
-use crate::{backups, declared_volumes, gates, keys};
+use crate::{backups, declared_volumes, gates, keys, stack_backup};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub struct Services {
@@ -51,7 +51,6 @@ pub fn read_sections(
         top.accept("name");
     }
     let context = top.text("x-context");
-    top.finish();
     let drafts = services
         .active
         .iter()
@@ -62,6 +61,8 @@ pub fn read_sections(
     for (service, entry) in services.iter().zip(entries.clone()) {
         findings.in_service(&entry.key, || gates::check(service, &entry.node, findings));
     }
+    let backup = stack_backup::apply(&top, &scope.volumes, &mut services);
+    top.finish();
     let specs = services.iter().map(|service| &service.spec);
     let project_volumes = declared_volumes::find(inputs.stack, &scope.volumes, specs.clone(), findings);
     let others =
@@ -83,9 +84,11 @@ pub fn read_sections(
         build_names,
         inactive_services: Vec::new(),
         project_volumes,
+        backup,
         origins: BTreeMap::new(),
         context,
         notes: Vec::new(),
+        warnings: Vec::new(),
         sources: Vec::new(),
         restores: None,
     }

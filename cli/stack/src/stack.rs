@@ -1,6 +1,7 @@
 //! A stack as its files describe it.
 
 use crate::At;
+use crate::backups::VolumeBackup;
 use crate::build::{Build, ImageSource, OptionalBuild};
 use crate::client_path::ClientPath;
 use crate::declared_volumes::DeclaredVolume;
@@ -103,12 +104,16 @@ pub struct Stack {
     pub inactive_services: Vec<String>,
     /// The top-level `volumes` that are named after a directory of the project, and that no service mounts by its key.
     pub project_volumes: Vec<DeclaredVolume>,
+    /// For the volumes without an `x-backup` of their own.
+    pub backup: Option<VolumeBackup>,
     /// By the key of the service.
     pub origins: BTreeMap<String, Origins>,
     /// The context that `x-context` names.
     pub context: Option<String>,
     /// Keys that have no effect, and variables without a value.
     pub notes: Vec<Problem>,
+    /// The volumes that `backup` leaves out.
+    pub warnings: Vec<Problem>,
     /// The names of the files, for the positions.
     pub sources: Vec<String>,
     /// The release that it comes from, for a rollback. Its specs are then complete, and it has no `sources`.
@@ -192,6 +197,12 @@ impl Stack {
             .iter()
             .flat_map(|service| service.spec.labels.keys())
             .any(|label| label.starts_with(BACKUP_LABEL_PREFIX))
+    }
+
+    /// True if the files have an `x-backup`, even if it covers no volume yet.
+    pub fn asks_for_backups(&self) -> bool {
+        let mut declared = self.project_volumes.iter();
+        self.backup.is_some() || self.has_backups() || declared.any(|volume| volume.backup.backup().is_some())
     }
 
     /// True if a setting uses an unset variable or a missing env file.

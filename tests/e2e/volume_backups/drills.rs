@@ -60,13 +60,13 @@ fn ensure_restored_and_migrated(node: &Host) -> Result<()> {
     Ok(())
 }
 
-fn cut_power(engine: &Engine<'_>) -> Result<()> {
+pub(super) fn cut_power(engine: &Engine<'_>) -> Result<()> {
     engine.host.fail()?;
     engine.host.kill_proxies()?;
     engine.host.sh("docker ps -q | xargs -r docker kill")?.ok().map(drop)
 }
 
-fn start_engines(w: &World) -> Result<Vec<Engine<'_>>> {
+pub(super) fn start_engines(w: &World) -> Result<Vec<Engine<'_>>> {
     w.hosts().iter().map(|host| Engine::start_on(host, w.dir())).collect()
 }
 

@@ -6,6 +6,7 @@ mod drills;
 mod faults;
 mod migrations;
 mod pauses;
+mod server_project;
 
 use crate::code;
 use crate::services::form;

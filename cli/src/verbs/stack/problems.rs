@@ -7,8 +7,13 @@ use crate::stdio::print_error;
 use std::collections::BTreeMap;
 use swarm_stack::{At, Problem, Stack};
 
+/// The notes, and then the warnings.
 pub fn notes(stack: &Stack) -> impl Iterator<Item = String> {
-    notes_of(&stack.sources, &stack.notes)
+    notes_of(&stack.sources, &stack.notes).chain(warnings_of(&stack.sources, &stack.warnings))
+}
+
+pub fn warnings_of(sources: &[String], warnings: &[Problem]) -> impl Iterator<Item = String> + use<> {
+    messages(sources, warnings).into_iter().map(|warning| format!("warning: {warning}"))
 }
 
 pub fn notes_of(sources: &[String], notes: &[Problem]) -> impl Iterator<Item = String> + use<> {

@@ -11,7 +11,9 @@ use serde_json::{Map, Value as Json, json};
 use service::Keys;
 use std::collections::BTreeMap;
 use swarm_model::{STACK_LABEL, SecretOrConfigKind, is_derived_job};
-use swarm_spec::{Driver, Field, NetworkAttachment, ServiceSpec, VolumeOptions, is_built_in_network};
+use swarm_spec::{
+    COPIES_LABEL, Driver, Field, NetworkAttachment, ServiceSpec, VolumeOptions, is_built_in_network,
+};
 use unique::{UniqueNames, file_stem};
 
 /// The stack name for services that are not in a stack.
@@ -63,7 +65,7 @@ fn get<'j>(value: &'j Json, field: &str) -> &'j Json {
 
 /// The labels without those that the deployment of a stack adds.
 fn user_labels(labels: &BTreeMap<String, String>) -> Json {
-    let given = labels.iter().filter(|(key, _)| ![STACK_LABEL, IMAGE].contains(&key.as_str()));
+    let given = labels.iter().filter(|(key, _)| ![STACK_LABEL, IMAGE, COPIES_LABEL].contains(&key.as_str()));
     given.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 

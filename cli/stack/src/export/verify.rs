@@ -11,7 +11,9 @@ use serde_json::Value as Json;
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::STACK_LABEL;
 use swarm_spec::object::join;
-use swarm_spec::{ContainerSpec, Field, SecretOrConfigTarget, ServiceSpec, Style, capability_name, image};
+use swarm_spec::{
+    COPIES_LABEL, ContainerSpec, Field, SecretOrConfigTarget, ServiceSpec, Style, capability_name, image,
+};
 
 /// Returns a note for each difference. `services` is indexed by the keys in the file. `networks` is the list from Docker's API.
 pub fn differences(
@@ -135,5 +137,5 @@ fn clear_root_owner(file: &mut SecretOrConfigTarget) {
 }
 
 fn remove_stack_labels(labels: &mut BTreeMap<String, String>) {
-    labels.retain(|key, _| ![STACK_LABEL, IMAGE].contains(&key.as_str()));
+    labels.retain(|key, _| ![STACK_LABEL, IMAGE, COPIES_LABEL].contains(&key.as_str()));
 }

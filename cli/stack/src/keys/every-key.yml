@@ -71,6 +71,7 @@
     external: {external: true, x-backup: {schedule: "@daily", max_pause: 30s, timezone: Europe/Berlin}}},
   secrets: {s: {name: s, file: a.env, labels: [a=b], template_driver: golang}, variable: {environment: SET}, external: {external: true}},
   configs: {c: {content: text}, external: {external: true}},
+  x-backup: "@daily",
   x-context: prod,
   x-env-file-format: compose
 }

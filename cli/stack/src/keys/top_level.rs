@@ -19,6 +19,10 @@ pub static FILE: Section = Section {
             "`docker` or `compose`: how `env_file` is read; not a key of the specification",
         ),
         supported(&["x-context"], "the context that `stack deploy` uses; not a key of the specification"),
+        supported(
+            &["x-backup"],
+            "[backs up all volumes](stack-files.md#backups) on this schedule; not a key of the specification",
+        ),
         implied(&["version"], "all versions are treated the same"),
         ignored(&["models"], "nodes have no model runner"),
         ignored(&["name"], "the stack name comes from the command line"),
@@ -66,12 +70,15 @@ pub static VOLUME: Section = Section {
     rows: &[
         supported(&["driver", "external", "labels"], ""),
         supported(&["driver_opts", "name"], "an unset variable is an error in `name` and `device`"),
-        supported(&["x-backup"], "backs the volume up on this schedule; not a key of the specification"),
+        supported(
+            &["x-backup"],
+            "backs the volume up on this schedule, or not at all if `false`; not a key of the specification",
+        ),
     ],
 };
 
 pub static BACKUP: Section = Section {
-    paths: &["volumes.*.x-backup"],
+    paths: &["volumes.*.x-backup", "x-backup"],
     rows: &[supported(&["max_pause", "schedule", "timezone"], "")],
 };
 

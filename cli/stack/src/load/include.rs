@@ -168,6 +168,9 @@ impl Loader<'_> {
         for key in [FORMAT_KEY, "x-context"] {
             fields.ignore(key, "set it in the stack's own file");
         }
+        if included.get("x-backup").is_some_and(|node| !node.defines_anchor()) {
+            fields.ignore("x-backup", "set it in the stack's own file, or on each volume");
+        }
         fields.finish();
     }
 }

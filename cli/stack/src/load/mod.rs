@@ -97,7 +97,8 @@ pub fn read_stack_with(inputs: &Inputs<'_>, options: &Options) -> Result<Stack, 
     let sources = loader.sources.take();
     match stack {
         Some(stack) if !loader.has_errors() => {
-            Ok(Stack { notes: loader.report(loader.findings.notes.take()), sources, ..stack })
+            let notes = loader.report(loader.findings.notes.take());
+            Ok(Stack { notes, warnings: loader.report(loader.findings.warnings.take()), sources, ..stack })
         }
         _ => Err((sources, loader.report(loader.with_odd_spaces(loader.findings.errors.take())))),
     }

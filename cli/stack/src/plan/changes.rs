@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{replace, take};
 use swarm_model::{HttpRoute, ROUTE_KEYS, SecretOrConfigKind};
 use swarm_spec::path::clean;
-use swarm_spec::{ContainerSpec, Mode, Mount, MountType, RENEWAL_LABEL, ServiceSpec, image};
+use swarm_spec::{
+    BindCopy, COPIES_LABEL, ContainerSpec, Mode, Mount, MountType, RENEWAL_LABEL, ServiceSpec, image,
+};
 
 /// A reason to update a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,6 +33,8 @@ pub enum Change {
     },
     /// The shipped files with this path in the project have changed.
     ProjectFiles(String),
+    /// The copy that backups have of the bind mount with this path in the project is new, has changed, or is dropped.
+    BindCopy(String),
     /// The text is the route's host and path.
     RouteAdded(String),
     RouteRemoved(String),
@@ -79,7 +83,9 @@ pub fn spec_changes(deployed: &ServiceSpec, wanted: &ServiceSpec) -> Vec<Change>
 pub fn exact_changes(deployed: &ServiceSpec, wanted: &ServiceSpec) -> Vec<Change> {
     let mut now = comparable(wanted.clone());
     let mut before = comparable(deployed.clone());
-    let mut changes = Vec::new();
+    let mut changes = copy_changes(&before.bind_copies(), &now.bind_copies());
+    before.labels.remove(COPIES_LABEL);
+    now.labels.remove(COPIES_LABEL);
     // Each value is taken out of both specs, so that `changed_settings` does not report it again.
     let (from, to) = (take(&mut before.task.container.image), take(&mut now.task.container.image));
     if image::canonical(&from) != image::canonical(&to) {
@@ -150,6 +156,12 @@ impl Change {
                 | Self::SecretOrConfigData(..)
         )
     }
+}
+
+fn copy_changes(before: &[BindCopy], now: &[BindCopy]) -> Vec<Change> {
+    let changed = before.iter().chain(now).filter(|copy| !(before.contains(copy) && now.contains(copy)));
+    let paths = BTreeSet::from_iter(changed.map(|copy| copy.files.path.clone()));
+    paths.into_iter().map(Change::BindCopy).collect()
 }
 
 fn route_changes(before: &BTreeMap<String, HttpRoute>, now: &BTreeMap<String, HttpRoute>) -> Vec<Change> {

@@ -120,6 +120,7 @@ impl fmt::Display for Change {
             Self::Environment(names) => write!(f, "environment {}", names.join(" ")),
             Self::BindSource { from, to } => write!(f, "bind mount {from} → {to}"),
             Self::ProjectFiles(path) => write!(f, "contents of {path}"),
+            Self::BindCopy(path) => write!(f, "backup copy of {path}"),
             Self::RouteAdded(name) => write!(f, "add route {name}"),
             Self::RouteRemoved(name) => write!(f, "remove route {name}"),
             Self::LoginAdded(name) => write!(f, "add login to {name}"),

@@ -1,8 +1,8 @@
 //! Decides what one mount of a client's path becomes, if no volume has that path yet.
 
-use super::{Anchor, IfMissing, ProjectMount};
-use swarm_services::InitialDirectory;
-use swarm_spec::{DataKind, DataMount, ServiceSpec};
+use super::{Anchor, IfMissing, PathBackup, ProjectMount};
+use swarm_services::{InitialDirectory, can_have_backups};
+use swarm_spec::{DataKind, DataMount, ServiceSpec, is_scratch};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OnClient {
@@ -77,6 +77,18 @@ impl ProjectMount<'_> {
         } else {
             self.decide_unshippable(circumstances)
         }
+    }
+
+    /// True for a directory that would be created on the server, where its `x-backup` could not reach it. A volume hides no files there.
+    pub(super) fn is_better_as_volume(&self, circumstances: &Circumstances<'_>) -> bool {
+        let Circumstances { on_client, on_nodes, deployed, .. } = circumstances;
+        let is_nowhere = *on_client == OnClient::Missing && on_nodes.present + on_nodes.unknown == 0;
+        let mut mounts = deployed.iter().flat_map(|spec| &spec.task.container.mounts);
+        let is_new = is_nowhere && mounts.all(|mount| mount.target != self.path.target);
+        let is_directory =
+            self.path.anchor == Anchor::Project && self.path.if_missing == IfMissing::Directory;
+        let holds_data = is_directory && self.has_writer && !is_scratch(&self.path.target);
+        is_new && holds_data && self.backup == PathBackup::Covered && can_have_backups(&self.service.spec)
     }
 
     fn decide_shippable(&self, circumstances: &Circumstances<'_>) -> Decision {

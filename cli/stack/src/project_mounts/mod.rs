@@ -1,15 +1,19 @@
 //! Finds the bind mounts that name a path of the client, and decides which of them travel with the release or become volumes.
 
+mod copies;
 mod decide;
 mod plan;
 mod volumes;
 
 pub use crate::client_path::{Anchor, ClientPath, IfMissing};
+pub use copies::{CopyRule, WrittenPaths};
 pub use decide::{Circumstances, OnClient, OnNodes};
 pub use plan::{MountPlan, Outcome};
 pub use swarm_services::{InitialDirectory, Ownership};
 pub use volumes::{ProjectVolumes, Subpaths};
 
+use crate::backups::BackupSetting;
+use crate::declared_volumes::DeclaredVolume;
 use crate::stack::{Stack, StackService};
 use swarm_spec::{MountType, ServiceSpec, is_within};
 
@@ -21,6 +25,17 @@ pub struct ProjectMount<'s> {
     pub is_read_only: bool,
     /// True if any service of the stack mounts the same path without `:ro`.
     has_writer: bool,
+    backup: PathBackup,
+}
+
+/// What the stack's `x-backup` keys say about a path of the project.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum PathBackup {
+    /// It would be backed up as a volume.
+    Covered,
+    /// Only other data of the stack is backed up.
+    Overlooked,
+    Unwanted,
 }
 
 impl ProjectMount<'_> {
@@ -69,6 +84,7 @@ impl Stack {
                     path,
                     is_read_only: mount.read_only,
                     has_writer: self.writes_to(path),
+                    backup: self.backup_of(&path.name),
                 }));
             }
         }
@@ -90,10 +106,27 @@ impl Stack {
         found
     }
 
+    fn backup_of(&self, path: &str) -> PathBackup {
+        match setting_above(&self.project_volumes, path) {
+            BackupSetting::On(_) => PathBackup::Covered,
+            BackupSetting::Unset if self.backup.is_some() => PathBackup::Covered,
+            BackupSetting::Unset if self.asks_for_backups() => PathBackup::Overlooked,
+            BackupSetting::Unset | BackupSetting::Off => PathBackup::Unwanted,
+        }
+    }
+
     fn writes_to(&self, path: &ClientPath) -> bool {
         let mut mounts = self.services.iter().flat_map(|service| &service.spec.task.container.mounts);
         mounts.any(|mount| !mount.read_only && path.is_source_of(mount))
     }
+}
+
+/// The `x-backup` that is declared for the path itself, or else for the nearest directory above it.
+fn setting_above<'d>(declared: &'d [DeclaredVolume], path: &str) -> &'d BackupSetting {
+    let above = declared.iter().filter(|volume| path_below(&volume.path, path).is_some());
+    let nearest =
+        above.filter(|volume| volume.backup != BackupSetting::Unset).max_by_key(|volume| volume.path.len());
+    nearest.map_or(&BackupSetting::Unset, |volume| &volume.backup)
 }
 
 /// True if `other` mounts some of the data of `service`.

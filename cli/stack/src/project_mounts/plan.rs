@@ -2,9 +2,10 @@
 
 use super::decide::Decision;
 use super::volumes::{ProjectVolumes, Subpaths};
-use super::{Circumstances, IfMissing, OnClient, ProjectMount, path_below};
+use super::{Anchor, Circumstances, IfMissing, OnClient, PathBackup, ProjectMount, path_below};
 use crate::{At, Problem};
 use std::collections::{BTreeMap, BTreeSet};
+use swarm_spec::is_scratch;
 
 /// The name of a service, and the target of its mount.
 pub(super) type MountKey = (String, String);
@@ -24,6 +25,8 @@ pub struct MountPlan {
     /// Those that exist, and the new ones.
     pub(super) volumes: ProjectVolumes,
     pub notes: Vec<Problem>,
+    /// About data that the stack's backups lack.
+    pub warnings: Vec<Problem>,
     pub problems: Vec<Problem>,
 }
 
@@ -43,6 +46,9 @@ impl MountPlan {
         import: ImportAdvice<'_>,
     ) -> Self {
         let mut mounts: Vec<Judged<'_>> = mounts.into_iter().map(Judged::alone).collect();
+        if volumes.are_supported {
+            give_volumes_for_backups(&mut mounts);
+        }
         reject_volumes_that_overlap_binds(&mut mounts);
         let existing = volumes.clone();
         for new in new_volumes(&mounts, &existing) {
@@ -57,6 +63,7 @@ impl MountPlan {
         Self {
             outcomes: accepted.filter_map(|judged| Some((judged.mount.key(), judged.outcome()?))).collect(),
             notes: notes(&mounts, &existing, &volumes),
+            warnings: warnings(&mounts, &volumes, import),
             problems: problems(&mounts, &volumes, import),
             volumes,
         }
@@ -148,6 +155,19 @@ impl<'j> Judged<'j> {
     }
 }
 
+/// A path stays a bind mount if it shares files with one that has to stay, also through others.
+fn give_volumes_for_backups(mounts: &mut [Judged<'_>]) {
+    let bound = mounts.iter_mut().filter(|judged| judged.decision == Decision::Bind);
+    let (mut free, mut staying): (Vec<_>, Vec<_>) =
+        bound.partition(|judged| judged.mount.is_better_as_volume(&judged.circumstances));
+    while let Some(other) = staying.pop() {
+        staying.extend(free.extract_if(.., |judged| judged.overlaps(other.path())));
+    }
+    for judged in free {
+        judged.decision = Decision::Volume;
+    }
+}
+
 /// The other service would not see the volume's files.
 fn reject_volumes_that_overlap_binds(mounts: &mut [Judged<'_>]) {
     let bound: Vec<ProjectMount<'_>> =
@@ -190,9 +210,11 @@ fn notes(mounts: &[Judged<'_>], existing: &ProjectVolumes, volumes: &ProjectVolu
         let Some((root, _)) = volumes.holding(judged.path()) else { continue };
         let volume = volumes.name(root);
         let text = if existing.paths().all(|path| path != root) {
-            format!(
-                "{root} becomes volume \"{volume}\", so its files will be on a node and not on this machine"
-            )
+            let place = match judged.circumstances.is_remote {
+                true => "on a node and not on this machine",
+                false => "there and not in the project's directory",
+            };
+            format!("{root} becomes volume \"{volume}\", so its files will be {place}")
         } else if judged.circumstances.on_client == OnClient::Directory {
             format!(
                 "{root} is volume \"{volume}\", so the files that this machine has there are not deployed"
@@ -203,6 +225,28 @@ fn notes(mounts: &[Judged<'_>], existing: &ProjectVolumes, volumes: &ProjectVolu
         notes.entry(root).or_insert(Problem::new(judged.mount.path.at, text));
     }
     notes.into_values().collect()
+}
+
+/// One for each writable directory that stays a bind mount in a stack with backups.
+fn warnings(mounts: &[Judged<'_>], volumes: &ProjectVolumes, import: ImportAdvice<'_>) -> Vec<Problem> {
+    let mut warnings = BTreeMap::new();
+    for judged in mounts.iter().filter(|judged| judged.decision == Decision::Bind && !judged.is_file()) {
+        let ProjectMount { path, is_read_only, backup, .. } = judged.mount;
+        if is_read_only || backup == PathBackup::Unwanted || is_scratch(&path.target) {
+            continue;
+        }
+        let advice = if volumes.are_supported && path.anchor != Anchor::Home {
+            let command = import(&judged.mount, &volumes.name(judged.path()));
+            format!(
+                "to make it a volume, stop the services that write to it, {command} on that node, and deploy again"
+            )
+        } else {
+            "keep the data in a named volume".to_owned()
+        };
+        let text = format!("no backup has {}, because it is a directory of its node; {advice}", path.name);
+        warnings.entry(judged.path()).or_insert(Problem::new(path.at, text));
+    }
+    warnings.into_values().collect()
 }
 
 /// One for each path and reason, however many services mount it.

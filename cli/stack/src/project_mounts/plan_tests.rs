@@ -1,4 +1,4 @@
-//! The client is remote, and no node has a path of the project.
+//! Unless the client is on the server, no node has a path of the project.
 
 use super::*;
 use crate::tests::{errors, one};
@@ -12,6 +12,7 @@ struct World<'w> {
     recorded: &'w [&'w str],
     deployed: Option<&'w Stack>,
     has_old_engines: bool,
+    is_on_server: bool,
 }
 
 impl World<'_> {
@@ -34,13 +35,14 @@ impl World<'_> {
     fn circumstances(&self, mount: &ProjectMount<'_>) -> Circumstances<'_> {
         let has_files = self.with_files.contains(&mount.path.name.as_str());
         let mut services = self.deployed.into_iter().flat_map(|stack| &stack.services);
+        let present = usize::from(has_files && self.is_on_server);
         Circumstances {
             on_client: if has_files { OnClient::Directory } else { OnClient::Missing },
-            on_nodes: OnNodes { absent: 1, ..OnNodes::default() },
+            on_nodes: OnNodes { present, absent: 1 - present, unknown: 0 },
             deployed: services
                 .find(|service| service.name == mount.service.name)
                 .map(|service| &service.spec),
-            is_remote: true,
+            is_remote: !self.is_on_server,
         }
     }
 
@@ -146,4 +148,48 @@ fn backup_covers_its_path_however_that_is_divided() {
         let labels = stack.services[0].spec.labels.keys();
         assert_eq!(Vec::from_iter(labels.filter_map(|key| key.strip_prefix("swarm.backup."))), expected);
     }
+}
+
+fn backed_up(stack: &Stack) -> Vec<&str> {
+    let labels = stack.services.iter().flat_map(|service| service.spec.labels.keys());
+    labels.filter_map(|key| key.strip_prefix("swarm.backup.")).collect()
+}
+
+#[test]
+fn backup_of_the_stack_covers_the_directories_that_do_not_opt_out() {
+    let rest = "x-backup: '@daily'\nvolumes: {dir.b: {x-backup: false}}";
+    for is_on_server in [false, true] {
+        let (stack, plan) =
+            World { is_on_server, ..World::default() }.deploy(&["'./a:/a'", "'./b/c:/b'"], rest);
+        assert_eq!(backed_up(&stack), ["shop_dir.a"]);
+        assert_eq!([plan.problems, plan.warnings], [[], []]);
+    }
+}
+
+#[test]
+fn directory_that_the_server_may_need_stays_bound_with_a_warning() {
+    let server = World { is_on_server: true, ..World::default() };
+    let (running, _) = server.deploy(&["'./data:/d'"], "");
+    for (world, mounts) in [
+        (World { with_files: &["./data"], ..server }, &["'./data:/d'"][..]),
+        (World { deployed: Some(&running), ..server }, &["'./data:/d'"]),
+        (World { with_files: &["."], ..server }, &["'./data:/d'", "'./:/all:ro'"]),
+    ] {
+        let (stack, plan) = world.deploy(mounts, "x-backup: '@daily'");
+        assert_eq!(stack.services[0].spec, running.services[0].spec);
+        assert_eq!(plan.problems, []);
+        let [warning] = plan.warnings.as_slice() else { panic!("{:?}", plan.warnings) };
+        assert!(
+            warning.text.contains("no backup has ./data") && warning.text.contains("import shop_dir.data")
+        );
+        assert_eq!(world.deploy(mounts, "").1.warnings, []);
+    }
+}
+
+#[test]
+fn imported_directory_of_the_server_becomes_its_volume() {
+    let server = World { is_on_server: true, with_files: &["./data"], ..World::default() };
+    let (running, _) = server.deploy(&["'./data:/d'"], "");
+    let imported = World { deployed: Some(&running), recorded: &["shop_dir.data"], ..server };
+    assert_eq!(backed_up(&imported.deploy(&["'./data:/d'"], "x-backup: '@daily'").0), ["shop_dir.data"]);
 }

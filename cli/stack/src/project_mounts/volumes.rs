@@ -1,13 +1,14 @@
 //! The volumes that stand in for directories of the project, and the mounts that put them into the services.
 
 use super::plan::{MountPlan, Outcome};
-use super::{OnClient, ProjectMount, path_below};
+use super::{OnClient, ProjectMount, path_below, setting_above};
 use crate::Problem;
-use crate::backups::{self, VolumeBackup};
-use crate::declared_volumes::is_mounted;
+use crate::backups::{self, BackupSetting, VolumeBackup};
+use crate::declared_volumes::{DeclaredVolume, is_mounted};
 use crate::fields::Findings;
 use crate::objects::with_namespace;
 use crate::stack::Stack;
+use crate::stack_backup::cover;
 use std::collections::{BTreeMap, BTreeSet};
 use swarm_services::{InitialDirectory, PROJECT_VOLUME_LABEL, project_volume_name, project_volume_path};
 use swarm_spec::path::from_root;
@@ -97,17 +98,16 @@ impl ProjectVolumes {
     }
 
     /// By the volume's name. A backup covers the whole path for which it is `declared`, however that is divided into volumes.
-    fn backups<'b>(
-        &self,
-        declared: &BTreeMap<String, &'b VolumeBackup>,
-    ) -> BTreeMap<String, &'b VolumeBackup> {
+    fn backups<'b>(&self, declared: &'b [DeclaredVolume]) -> BTreeMap<String, &'b VolumeBackup> {
         let mut backups = BTreeMap::new();
         for root in self.paths() {
-            let above = declared.iter().filter(|(path, _)| path_below(path, root).is_some());
-            let mut inside =
-                declared.iter().filter(|(path, _)| self.holding(path).is_some_and(|(own, _)| own == root));
-            let found = above.max_by_key(|(path, _)| path.len()).or_else(|| inside.next());
-            backups.extend(found.map(|(_, backup)| (self.name(root), *backup)));
+            let mut inside = declared
+                .iter()
+                .filter(|volume| self.holding(&volume.path).is_some_and(|(own, _)| own == root));
+            let found = setting_above(declared, root)
+                .backup()
+                .or_else(|| inside.find_map(|volume| volume.backup.backup()));
+            backups.extend(found.map(|backup| (self.name(root), backup)));
         }
         backups
     }
@@ -139,11 +139,7 @@ impl MountPlan {
         let mounts = stack.project_mounts();
         let added: Vec<(String, Mount)> =
             mounts.iter().flat_map(|mount| self.mounts_for(mount, &mounts)).collect();
-        let declared = stack.project_volumes.iter().filter_map(|volume| {
-            Some((project_volume_path(&self.volumes.stack, &volume.name)?, volume.backup.as_ref()?))
-        });
-        let declared = BTreeMap::from_iter(declared);
-        let backups = self.volumes.backups(&declared);
+        let backups = self.volumes.backups(&stack.project_volumes);
         let findings = Findings::default();
         for service in &mut stack.services {
             for (_, mount) in added.iter().filter(|(name, _)| *name == service.name) {
@@ -157,10 +153,22 @@ impl MountPlan {
         }
         self.problems.extend(findings.errors.take());
         let specs = stack.services.iter().map(|service| &service.spec);
-        for (path, backup) in &declared {
-            if !backups.iter().any(|(name, used)| used == backup && is_mounted(specs.clone(), name)) {
+        for DeclaredVolume { path, backup, .. } in &stack.project_volumes {
+            let Some(backup) = backup.backup() else { continue };
+            if !backups.iter().any(|(name, used)| *used == backup && is_mounted(specs.clone(), name)) {
                 self.notes.push(Problem::new(backup.at, self.why_unused(path)));
             }
+        }
+        self.add_stack_backup(stack);
+    }
+
+    /// The volumes that have a backup already keep it.
+    fn add_stack_backup(&mut self, stack: &mut Stack) {
+        let Some(backup) = &stack.backup else { return };
+        let is_unset = |root: &&str| *setting_above(&stack.project_volumes, root) == BackupSetting::Unset;
+        for root in self.volumes.paths().filter(is_unset) {
+            let warning = cover(&self.volumes.name(root), backup, &mut stack.services);
+            self.warnings.extend(warning.map(|text| Problem::new(backup.at, text)));
         }
     }
 

@@ -86,6 +86,8 @@ pub fn recorded_stack(release: &RecordedRelease) -> Stack {
         builds: BTreeMap::new(),
         inactive_services: jobs.into_iter().map(|(name, _)| name.clone()).collect(),
         project_volumes: Vec::new(),
+        backup: None,
+        warnings: Vec::new(),
         origins: BTreeMap::new(),
         context: None,
         notes: Vec::new(),
@@ -152,8 +154,12 @@ fn keep_restarts(spec: &mut ServiceSpec, known: &DeployedService) {
     spec.task.container.set_renewal(stable.unwrap_or(&known.spec).task.container.renewal());
 }
 
-/// A rollback ends no backups, unless its spec cannot have them.
+/// A rollback ends no backups, unless its spec cannot have them. It changes no file of a node either, so their copies stay the newest.
 fn keep_backups(spec: &mut ServiceSpec, known: &DeployedService) {
+    let current = known.spec.bind_copies();
+    let mut copies = spec.bind_copies();
+    copies.retain(|old| known.spec.task.container.mounts.iter().all(|mount| !old.is_of(mount)));
+    spec.set_bind_copies([current, copies].concat());
     for (key, policy) in known.spec.labels.iter().filter(|(key, _)| key.starts_with(BACKUP_LABEL_PREFIX)) {
         spec.labels.insert(key.clone(), policy.clone());
         if read_backups(spec).is_err() {

@@ -1,5 +1,6 @@
 //! Ships the files and directories of the project that services mount, or gives them volumes. `swarm_stack::project_mounts` decides.
 
+mod copies;
 mod node_paths;
 mod on_client;
 mod shipment;
@@ -12,7 +13,7 @@ use crate::error::CliError;
 use crate::stdio::say;
 use crate::verbs::service::spec_of;
 use crate::verbs::stack::cluster::Cluster;
-use crate::verbs::stack::problems::{notes_of, report};
+use crate::verbs::stack::problems::{notes_of, report, warnings_of};
 use node_paths::NodePaths;
 use on_client::look_at;
 use std::collections::BTreeMap;
@@ -30,6 +31,7 @@ struct Surroundings<'s> {
     name: &'s str,
     level: u32,
     is_deployer: bool,
+    has_repository: bool,
     /// The stack's services as they run now, by name.
     deployed: BTreeMap<String, ServiceSpec>,
 }
@@ -43,37 +45,48 @@ pub async fn pack(
     stack: &mut Stack,
     target: &Target,
 ) -> Result<Shipment, CliError> {
+    let deployed = cluster.services_of(name).map(|service| Ok((service.name.clone(), spec_of(service)?)));
+    let deployed = deployed.collect::<Result<_, CliError>>()?;
     if stack.project_mounts().is_empty() && stack.project_volumes.is_empty() {
-        return Ok(Shipment::default());
+        let shipment = Shipment::default();
+        shipment.set_copies(stack, &deployed);
+        return Ok(shipment);
     }
     let overview = call(client.control().get_cluster(v1::GetClusterRequest {})).await?;
-    let deployed = cluster.services_of(name).map(|service| Ok((service.name.clone(), spec_of(service)?)));
+    let listed = client.nodes().await?;
     let surroundings = Surroundings {
         client,
         target,
         name,
         level: overview.cluster.unwrap_or_default().feature_level,
         is_deployer: !overview.deployer_stack.is_empty(),
-        deployed: deployed.collect::<Result<_, CliError>>()?,
+        has_repository: overview.backups.is_some(),
+        deployed,
     };
-    let mut plan = surroundings.plan(stack).await?;
+    let mut plan = surroundings.plan(stack, &listed).await?;
     plan.mount_volumes(stack);
-    let shipment = surroundings.ship(stack, &mut plan);
+    let mut shipment = surroundings.ship(stack, &mut plan);
     if !plan.problems.is_empty() {
         plan.problems.sort();
         let kind = if surroundings.is_deployer { CliError::NotPermitted } else { CliError::Failed };
         return Err(report(kind, &stack.sources, &plan.problems));
     }
+    if surroundings.makes_copies(stack, &listed) {
+        let warnings = surroundings.copy_binds(stack, cluster, &plan, &mut shipment);
+        plan.warnings.extend(warnings);
+    }
     plan.notes.sort();
+    plan.warnings.sort();
     notes_of(&stack.sources, &plan.notes).for_each(|note| say(&note));
+    warnings_of(&stack.sources, &plan.warnings).for_each(|warning| say(&warning));
     shipment.replace_mounts(stack);
+    shipment.set_copies(stack, &surroundings.deployed);
     Ok(shipment)
 }
 
 impl Surroundings<'_> {
-    async fn plan(&self, stack: &Stack) -> Result<MountPlan, CliError> {
+    async fn plan(&self, stack: &Stack, listed: &[v1::Node]) -> Result<MountPlan, CliError> {
         let mounts = stack.project_mounts();
-        let listed = self.client.nodes().await?;
         let nodes: Vec<Node> = listed.iter().filter_map(|node| node.clone().try_into().ok()).collect();
         // A deployer may not mount the paths of nodes.
         let paths = NodePaths::ask(self.client, if self.is_deployer { &[] } else { &nodes }, &mounts).await;
@@ -84,7 +97,7 @@ impl Surroundings<'_> {
             let volumes = StackVolumes::read(self.client, self.name, &nodes).await?;
             let import =
                 |mount: &ProjectMount<'_>, volume: &str| self.advise(&volumes.import(mount, volume, stack));
-            MountPlan::new(judged, volumes.of_project(self.deployed.values(), &listed), &import)
+            MountPlan::new(judged, volumes.of_project(self.deployed.values(), listed), &import)
         } else {
             MountPlan::new(judged, ProjectVolumes::unsupported(self.name), &|_, _| String::new())
         };

@@ -1,7 +1,7 @@
 //! Looks at what this machine has at the source of a mount.
 
-use std::fs::{self, Metadata};
-use std::io::ErrorKind;
+use std::fs::{self, File, Metadata};
+use std::io::{ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use swarm_stack::project_mounts::{InitialDirectory, OnClient, Ownership};
@@ -20,6 +20,16 @@ pub fn look_at(path: &str) -> OnClient {
         Err(e) if e.kind() == ErrorKind::NotFound => OnClient::Missing,
         Ok(_) | Err(_) => OnClient::File,
     }
+}
+
+/// False for an empty file too, which may be a database that its program has not opened yet.
+pub fn is_text(path: &str) -> bool {
+    const SAMPLE_BYTES: u64 = 8 << 10;
+    let mut sample = Vec::new();
+    // Opening a pipe would block.
+    let is_read = Path::new(path).is_file()
+        && File::open(path).and_then(|file| file.take(SAMPLE_BYTES).read_to_end(&mut sample)).is_ok();
+    is_read && !sample.is_empty() && !sample.contains(&0)
 }
 
 /// `None` if there is a file.
@@ -67,4 +77,14 @@ fn directory_is_empty_until_it_has_a_file_other_than_a_placeholder() {
     assert_eq!(Vec::from_iter(listed.iter().map(|directory| &directory.path)), ["", "a", "a/b"]);
     fs::write(root.path().join("a/b/.hidden"), "").unwrap();
     assert_eq!(look(), OnClient::Directory);
+}
+
+#[cfg(test)]
+#[test]
+fn database_is_no_text() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (contents, expected) in [("listen 80;", true), ("SQLite format 3\0", false), ("", false)] {
+        fs::write(file.path(), contents).unwrap();
+        assert_eq!(is_text(file.path().to_str().unwrap()), expected, "{contents}");
+    }
 }

@@ -15,14 +15,16 @@ use std::sync::Arc;
 use swarm_images::project_files::{MountPoint, Packed, Sealed, pack};
 use swarm_model::{ImageRef, Platform};
 use swarm_proto::v1;
-use swarm_spec::{FilesKey, Mount, MountType, ProjectFiles, ServiceSpec};
-use swarm_stack::Stack;
+use swarm_spec::{BindCopy, FilesKey, Mount, MountType, ProjectFiles, ServiceSpec};
 use swarm_stack::project_mounts::{ClientPath, OnClient, ProjectMount};
+use swarm_stack::{Stack, StackService};
 
 #[derive(Default)]
 pub struct Shipment {
     /// By the name of the service and the target.
     mounts: BTreeMap<(String, String), ProjectFiles>,
+    /// Likewise. `None` drops the copy that the service has.
+    copies: BTreeMap<(String, String), Option<BindCopy>>,
     /// Each with the name of its image.
     archives: BTreeMap<ImageRef, (String, Arc<Archive>)>,
     notes: Vec<String>,
@@ -36,24 +38,45 @@ impl Shipment {
         mount: &ProjectMount<'_>,
         deployed: Option<&ServiceSpec>,
     ) -> Result<(), String> {
-        let ProjectMount { service, path, .. } = mount;
-        let failed = |cause: &dyn std::fmt::Display| format!("cannot ship {}: {cause}", path.name);
-        let source = resolve(path).map_err(|e| failed(&e))?;
-        let packed = pack(&source, &mount_points(&service.spec, &path.target)).map_err(|e| failed(&e))?;
-        // Mounting the file itself is deliberate.
-        if let Some(file) = packed.files.iter().find(|file| **file != source && has_identity(file)) {
-            return Err(failed(&format!(
-                "it contains the identity file {}; move that file elsewhere",
-                file.display()
-            )));
-        }
+        let failed = |cause: String| format!("cannot ship {}: {cause}", mount.path.name);
+        let packed = pack_mount(mount).map_err(failed)?;
         self.notes.push(describe(mount, &packed));
-        let sealed = self.seal(packed.archive, path, deployed).map_err(|e| failed(&e))?;
-        let files = self
-            .keep(stack, path, sealed)
-            .map_err(|e| failed(&format!("cannot write a temporary file: {e}")))?;
-        self.mounts.insert((service.name.clone(), path.target.clone()), files);
+        let files = self.store(stack, mount.path, packed, deployed).map_err(failed)?;
+        self.mounts.insert(key_of(mount), files);
         Ok(())
+    }
+
+    /// For a mount that stays a bind mount. The error is the cause.
+    pub(super) fn add_copy(
+        &mut self,
+        stack: &str,
+        mount: &ProjectMount<'_>,
+        deployed: Option<&ServiceSpec>,
+    ) -> Result<(), String> {
+        let ClientPath { name, absolute, target, .. } = mount.path;
+        let files = self.store(stack, mount.path, pack_mount(mount)?, deployed)?;
+        let copy = BindCopy { source: absolute.clone(), target: target.clone(), files };
+        let note = format!("backups get a copy of {name} as it is now, so deploy again after you edit it");
+        if !deployed.is_some_and(|spec| spec.bind_copies().contains(&copy)) && !self.notes.contains(&note) {
+            self.notes.push(note);
+        }
+        self.copies.insert(key_of(mount), Some(copy));
+        Ok(())
+    }
+
+    pub(super) fn drop_copy(&mut self, mount: &ProjectMount<'_>) {
+        self.copies.insert(key_of(mount), None);
+    }
+
+    fn store(
+        &mut self,
+        stack: &str,
+        path: &ClientPath,
+        packed: Packed,
+        deployed: Option<&ServiceSpec>,
+    ) -> Result<ProjectFiles, String> {
+        let sealed = self.seal(packed.archive, path, deployed).map_err(|e| e.to_string())?;
+        self.keep(stack, path, sealed).map_err(|e| format!("cannot write a temporary file: {e}"))
     }
 
     /// Unchanged files get the image that the service has, so that its tasks stay. Otherwise services share one.
@@ -65,7 +88,10 @@ impl Shipment {
     ) -> io::Result<Sealed> {
         let current = deployed.into_iter().flat_map(|spec| spec.task.project_files());
         let current = current.filter(|(target, _)| *target == path.target).map(|(_, files)| files);
-        let mut known = current.chain(self.mounts.values().filter(|files| files.path == path.name).cloned());
+        let copies = deployed.into_iter().flat_map(ServiceSpec::bind_copies);
+        let copied = copies.filter(|copy| copy.target == path.target).map(|copy| copy.files);
+        let packed = self.mounts.values().chain(self.copies.values().flatten().map(|copy| &copy.files));
+        let mut known = current.chain(copied).chain(packed.filter(|files| files.path == path.name).cloned());
         let same = known.find_map(|files| Sealed::again(&archive, files.key.0, files.image.config()));
         same.map_or_else(|| Sealed::new(archive), Ok)
     }
@@ -96,6 +122,17 @@ impl Shipment {
         }
     }
 
+    /// Call this when the mounts are final. A bind mount that this deploy has not looked at keeps its copy.
+    pub(super) fn set_copies(&self, stack: &mut Stack, deployed: &BTreeMap<String, ServiceSpec>) {
+        for StackService { name, spec, .. } in &mut stack.services {
+            let mut copies = deployed.get(name).map(ServiceSpec::bind_copies).unwrap_or_default();
+            copies.retain(|copy| !self.copies.contains_key(&(name.clone(), copy.target.clone())));
+            let own = self.copies.iter().filter(|((service, _), _)| service == name);
+            copies.extend(own.filter_map(|(_, copy)| copy.clone()));
+            spec.set_bind_copies(copies);
+        }
+    }
+
     pub fn print_notes(&self) {
         self.notes.iter().for_each(|note| say(&format!("note: {note}")));
     }
@@ -121,6 +158,23 @@ impl Shipment {
             })?;
         }
         Ok(())
+    }
+}
+
+fn key_of(mount: &ProjectMount<'_>) -> (String, String) {
+    (mount.service.name.clone(), mount.path.target.clone())
+}
+
+/// The error is the cause.
+fn pack_mount(ProjectMount { service, path, .. }: &ProjectMount<'_>) -> Result<Packed, String> {
+    let source = resolve(path).map_err(|e| e.to_string())?;
+    let packed = pack(&source, &mount_points(&service.spec, &path.target)).map_err(|e| e.to_string())?;
+    // Mounting the file itself is deliberate.
+    match packed.files.iter().find(|file| **file != source && has_identity(file)) {
+        Some(file) => {
+            Err(format!("it contains the identity file {}; move that file elsewhere", file.display()))
+        }
+        None => Ok(packed),
     }
 }
 
