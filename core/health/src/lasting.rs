@@ -60,10 +60,10 @@ mod tests {
     #[test]
     fn finding_is_listed_once_it_has_lasted_without_a_break() {
         let mut lasting = LastingFindings::default();
-        assert_eq!(read(&mut lasting, &["a"], 100, 10), []);
+        assert_eq!(read(&mut lasting, &["a"], 100, 10), [0; 0]);
         assert!(lasting.has_pending());
         assert_eq!(read(&mut lasting, &["a", "b"], 110, 10), [100]);
-        assert_eq!(read(&mut lasting, &["b"], 115, 10), []);
+        assert_eq!(read(&mut lasting, &["b"], 115, 10), [0; 0]);
         assert_eq!(read(&mut lasting, &["a", "b"], 120, 10), [110]);
     }
 

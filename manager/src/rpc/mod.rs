@@ -20,6 +20,7 @@ mod keyed_limit;
 pub mod membership;
 pub mod node_requests;
 pub mod raft_access;
+mod restore_notes;
 mod service_notes;
 pub mod sites;
 pub mod streams;

@@ -7,6 +7,7 @@ use crate::rpc::api::logins::{rejected_logins, try_logins};
 use crate::rpc::api::node;
 use crate::rpc::health::{Probe, choose_firewall_commands, host_loss_notes};
 use crate::rpc::node_requests::{AskFailed, ask};
+use crate::rpc::restore_notes::restore_notes;
 use crate::rpc::service_notes::service_notes;
 use crate::rpc::unhealthy_releases::release_notes;
 use crate::rpc::unhealthy_services::details_of_failure;
@@ -82,6 +83,7 @@ pub async fn examine(
     notes.extend(ctx.replica.read(|state| service_notes(state, now_ms())));
     notes.extend(ctx.replica.read(|state| anonymous_volume_notes(state, &kept_volumes)));
     notes.extend(ctx.replica.read(|state| unprotected_note(&unprotected_volumes(state))));
+    notes.extend(ctx.replica.read(restore_notes));
     if wanted.is_empty() {
         notes.extend(ctx.replica.read(|state| host_loss_notes(state, probe.sites.as_ref(), now_ms())));
     }
