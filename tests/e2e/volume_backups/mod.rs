@@ -7,6 +7,7 @@ mod faults;
 mod migrations;
 mod pauses;
 mod restore_points;
+mod server_project;
 
 use crate::code;
 use crate::services::form;
