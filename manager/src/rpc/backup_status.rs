@@ -1,7 +1,7 @@
 //! Tells clients, findings and deploys how the backups stand.
 
 use swarm_health::{BackupFacts, ServiceTrouble};
-use swarm_model::{BackupProblem, BackupSubject, NodeState, RestorePhase, Service, StoredSpec};
+use swarm_model::{BackupProblem, BackupSubject, NodeState, Service, StoredSpec};
 use swarm_planner::Waiting;
 use swarm_planner::backups::{BackupStanding, RestoreError, backup_standings};
 use swarm_proto::v1::{self, BackupHealth};
@@ -85,7 +85,7 @@ pub fn backup_facts(state: &State, now_ms: u64) -> Vec<BackupFacts> {
     let mut facts = Vec::new();
     for record in state
         .active_restores()
-        .filter(|record| record.phase == RestorePhase::Installing && !record.last_error.is_empty())
+        .filter(|record| state.may_have_installed(record) && !record.last_error.is_empty())
     {
         let volume = record.volumes.keys().next().cloned().unwrap_or_default();
         facts.push(BackupFacts::RestoreStuck { volume, reason: record.last_error.clone() });

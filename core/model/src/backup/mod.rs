@@ -45,9 +45,12 @@ pub struct BackupSettings {
     pub is_paused: bool,
     /// The highest [`Backup::order`] so far.
     pub last_order: u64,
-    /// Lacks the epochs that an older swarmd has ended. Only plans depend on this field and the next, so managers need not agree.
+    /// Lacks the epochs that an older swarmd has ended. Only plans depend on this field and the next two, so managers need not agree.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ancestors: Vec<Ancestor>,
+    /// The last backup that a node has made without an origin since a recovery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_order_of_older_node: Option<u64>,
     /// The other epochs of this cluster that an operator has decided against.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub dismissed: BTreeSet<Epoch>,

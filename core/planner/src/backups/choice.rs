@@ -1,16 +1,18 @@
 //! Chooses the backup of a volume: the newest one of the cluster's own line that is known to work. Where another could be meant, the
 //! choice has a warning, or is a question that the operator answers with `--at`.
 
-use super::inventory::{Inventory, Kinship, describe, history_of, is_noted};
+use super::inventory::{Inventory, Kinship, describe, history_of};
 use super::{DAY_MS, RestoreError};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{Backup, NodeId, SavedVolume};
+use swarm_model::{Backup, BackupReason, BackupSubject, BackupSuccess, NodeId, SavedVolume, rfc3339};
 
 /// For this long, a new cluster may have been set up to get back the data of an earlier one.
 const NEWCOMER_MS: u64 = 30 * DAY_MS;
+/// The backups that a schedule starts on several nodes begin within this time.
+const ROUND_MS: u64 = 30_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Choice<'a> {
@@ -24,6 +26,8 @@ pub struct VolumeBackups<'c, 'a> {
     name: &'c str,
     /// Newest first.
     entries: Vec<(&'a Backup, Kinship)>,
+    /// The last one that the cluster has recorded.
+    noted: Option<BackupSuccess>,
 }
 
 impl<'a> Inventory<'a> {
@@ -36,7 +40,9 @@ impl<'a> Inventory<'a> {
         }
         let has_copy = |backup: &Backup| backup.volume(name).is_some_and(|saved| slots.contains(&saved.slot));
         let entries = self.entries.iter().filter(|(backup, _)| has_copy(backup)).copied().collect();
-        VolumeBackups { inventory: self, name, entries }
+        let status = holder
+            .and_then(|node| self.state.backup_status(&BackupSubject::Volume { name: name.into(), node }));
+        VolumeBackups { inventory: self, name, entries, noted: status.and_then(|status| status.success) }
     }
 }
 
@@ -49,7 +55,7 @@ impl<'a> VolumeBackups<'_, 'a> {
             return Err(self.question(&doubt, Some(backup)));
         }
         let others = self.other_histories().into_iter().map(|other| self.other_history_warning(other));
-        let warnings = [self.passed_over_warning(backup), self.shrinkage_warning(backup)];
+        let warnings = [self.missing(), self.passed_over_warning(backup), self.shrinkage_warning(backup)];
         Ok(Some(Choice { backup, warnings: warnings.into_iter().flatten().chain(others).collect() }))
     }
 
@@ -64,7 +70,7 @@ impl<'a> VolumeBackups<'_, 'a> {
         }
     }
 
-    /// The backup that goes best with one of other volumes: that of the same restore point, or else the closest one of its release.
+    /// The backup that goes best with one of other volumes: that of the same restore point, or else the last one before it.
     pub fn beside(&self, anchor: &Backup) -> Option<&'a Backup> {
         let is_anchor_in_line = self.inventory.line().any(|backup| backup.id == anchor.id);
         let is_related = |(backup, kinship): &&(&Backup, Kinship)| {
@@ -79,14 +85,17 @@ impl<'a> VolumeBackups<'_, 'a> {
         self.whole().find(|backup| backup.order < failed.order && self.is_proven(backup))
     }
 
-    fn distance(&self, backup: &Backup, anchor: &Backup) -> impl Ord + use<> {
-        let release = |backup: &Backup| backup.volumes.first().and_then(|saved| saved.version.release);
+    /// A later backup may have the damage from which the operator wants to return.
+    fn distance(&self, backup: &'a Backup, anchor: &Backup) -> impl Ord + use<> {
+        let is_scheduled = anchor.reason().is_none_or(|reason| reason == BackupReason::Schedule);
+        let latest_order = anchor.order.saturating_add(if is_scheduled { ROUND_MS } else { 0 });
         (
             backup.id != anchor.id,
             self.inventory.is_damaged(backup),
             backup.order != anchor.order,
-            release(backup) != release(anchor),
-            backup.at_ms.abs_diff(anchor.at_ms),
+            backup.order > latest_order,
+            !self.is_proven(backup),
+            backup.order.abs_diff(anchor.order),
         )
     }
 
@@ -119,7 +128,8 @@ impl<'a> VolumeBackups<'_, 'a> {
 
     /// Why the cluster cannot know that its own line has the newest data.
     fn doubt(&self) -> Option<String> {
-        let is_latest_known = self.line().next().is_some_and(|newest| is_noted(self.inventory.state, newest));
+        let is_latest_known =
+            self.line().next().zip(self.noted).is_some_and(|(newest, noted)| newest.order == noted.order);
         if self.has(Kinship::Successor) {
             Some("this cluster was restored on another server, which has backups of it too".into())
         } else if self.has(Kinship::Rival) && !self.has(Kinship::Own) {
@@ -132,6 +142,16 @@ impl<'a> VolumeBackups<'_, 'a> {
     fn unreadable(&self) -> Option<String> {
         let count = self.inventory.unreadable;
         (count > 0).then(|| format!("{count} of the repository's backups cannot be read, and may be newer"))
+    }
+
+    fn missing(&self) -> Option<String> {
+        let newest = self.line().next().map_or(0, |backup| backup.order);
+        let noted = self.noted.filter(|noted| noted.order > newest)?;
+        Some(format!(
+            "the latest backup of {}, of {}, is missing from the repository",
+            self.name,
+            rfc3339(noted.at_ms)
+        ))
     }
 
     fn is_newcomer(&self) -> bool {
@@ -148,7 +168,7 @@ impl<'a> VolumeBackups<'_, 'a> {
             None if !self.entries.is_empty() => {
                 Some("only another cluster or server has backups of it".into())
             }
-            None => self.unreadable(),
+            None => self.unreadable().or_else(|| self.missing()),
         };
         doubt.map_or(Ok(()), |doubt| Err(self.question(&doubt, None)))
     }

@@ -8,7 +8,10 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use swarm_model::{Ancestor, Backup, BackupOrigin, BackupReason, ClusterId, Epoch, Successors, rfc3339};
+use swarm_model::{
+    Ancestor, Backup, BackupOrigin, BackupReason, BackupStatus, BackupSubject, ClusterId, Epoch, Successors,
+    rfc3339,
+};
 use swarm_state::State;
 
 /// How a backup relates to this cluster.
@@ -42,7 +45,7 @@ pub struct Inventory<'a> {
 
 impl<'a> Inventory<'a> {
     pub fn new(state: &'a State, backups: &'a [Backup], unreadable: usize) -> Self {
-        let own = Viewpoint::of(state, backups);
+        let own = Viewpoint::of(state);
         let mut entries = Vec::from_iter(backups.iter().map(|backup| (backup, own.kinship(backup))));
         entries.sort_by_key(|(backup, _)| core::cmp::Reverse(backup.order));
         Self { state, entries, unreadable }
@@ -61,6 +64,12 @@ impl<'a> Inventory<'a> {
     pub fn is_damaged(&self, backup: &Backup) -> bool {
         let damage = self.state.backup_settings().verification.damage.as_ref();
         damage.is_some_and(|damage| damage.backups.contains(backup.short_id()))
+    }
+
+    /// Those of `noted_orders` that the repository lacks.
+    pub fn missing(&self, noted: &[u64]) -> Vec<u64> {
+        let listed = BTreeSet::from_iter(self.line().map(|backup| backup.order));
+        noted.iter().copied().filter(|order| !listed.contains(order)).collect()
     }
 
     /// This cluster must stop writing if it has any.
@@ -149,9 +158,14 @@ fn ancestors(state: &State) -> Vec<Ancestor> {
     state.cluster().into_iter().flat_map(|cluster| &cluster.past).map(with_end).collect()
 }
 
-/// True if the cluster has recorded this backup as the last one of some volume, or of its state.
-pub(super) fn is_noted(state: &State, backup: &Backup) -> bool {
-    state.backup_statuses().filter_map(|status| status.success).any(|last| last.order == backup.order)
+/// The orders of the backups that the cluster has recorded as the last ones of its volumes and its state.
+pub fn noted_orders(state: &State) -> Vec<u64> {
+    let is_backup = |status: &&BackupStatus| {
+        matches!(status.subject, BackupSubject::Cluster | BackupSubject::Volume { .. })
+    };
+    let orders = state.backup_statuses().filter(is_backup).filter_map(|status| Some(status.success?.order));
+    // A volume that was restored on another node has none.
+    orders.filter(|order| *order > 0).collect()
 }
 
 struct Viewpoint<'s> {
@@ -162,11 +176,8 @@ struct Viewpoint<'s> {
 }
 
 impl<'s> Viewpoint<'s> {
-    fn of(state: &'s State, backups: &[Backup]) -> Self {
-        let noted =
-            BTreeSet::from_iter(state.backup_statuses().filter_map(|status| Some(status.success?.order)));
-        let orders = backups.iter().filter(|backup| backup.origin.is_none()).map(|backup| backup.order);
-        let own_without_origin = orders.filter(|order| noted.contains(order)).max().unwrap_or(0);
+    fn of(state: &'s State) -> Self {
+        let own_without_origin = state.backup_settings().last_order_of_older_node.unwrap_or(0);
         Self { state, ancestors: ancestors(state), own_without_origin }
     }
 

@@ -60,7 +60,7 @@ pub fn after_failed_attempt(
     reason: String,
     is_permanent: bool,
 ) -> RestoreStep {
-    let may_be_mixed = record.phase == RestorePhase::Installing;
+    let may_be_mixed = state.may_have_installed(record);
     let is_hopeless = is_permanent || record.attempt >= MAX_ATTEMPTS;
     if !state.has_member(record.node) || (is_hopeless && !may_be_mixed) {
         RestoreStep::Fail(reason)

@@ -9,8 +9,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
-    BackupPolicy, BackupReason, BackupStatus, BackupSubject, NodeId, ReleaseRun, SavedVolume, Service,
-    ServiceId, Volume, volume_name,
+    BackupPolicy, BackupStatus, BackupSubject, NodeId, SavedVolume, Service, ServiceId, Volume, volume_name,
 };
 use swarm_services::next_due_ms;
 use swarm_state::{MAX_VOLUMES_PER_MOVE, MigrationMark, State};
@@ -40,24 +39,19 @@ impl Capture {
             .collect()
     }
 
-    /// Also true if it has a volume that the stack owns, and another one mounts.
+    /// True if the stack owns one of the volumes, or mounts one.
     pub fn is_of_stack(&self, state: &State, stack: &str) -> bool {
-        self.stack.as_deref() == Some(stack)
-            || self.records(state).any(|volume| volume.stack.as_deref() == Some(stack))
+        let user = |volume: &Volume| state.service_named(&volume.service)?.stack.as_deref();
+        self.records(state).any(|volume| [volume.stack.as_deref(), user(volume)].contains(&Some(stack)))
     }
 
     pub fn migration_mark(&self, state: &State) -> MigrationMark {
         self.stack.as_deref().map(|stack| state.migration_mark(stack)).unwrap_or_default()
     }
 
-    /// True if a copy that began at `before` may hold half a migration, or is not from before its release.
-    pub fn is_overtaken(&self, state: &State, reason: BackupReason, before: MigrationMark) -> bool {
-        let history = self.stack.as_deref().and_then(|stack| state.history(stack));
-        let releases = history.into_iter().flat_map(|history| &history.releases);
-        let mut since =
-            releases.filter(|release| matches!(reason, BackupReason::Release(own) if release.number >= own));
-        let has_begun = since.any(|release| release.run.as_ref().is_some_and(ReleaseRun::has_begun));
-        has_begun || (!before.is_running && self.migration_mark(state) != before)
+    /// True if a copy that began at `before` may hold half a migration.
+    pub fn is_overtaken(&self, state: &State, before: MigrationMark) -> bool {
+        !before.is_running && self.migration_mark(state) != before
     }
 
     fn statuses<'s>(&self, state: &'s State) -> impl Iterator<Item = &'s BackupStatus> + use<'s> {
@@ -103,7 +97,7 @@ impl Capture {
             Some(Uptake::Up) => true,
             Some(Uptake::Failing) => false,
             Some(Uptake::Unknown) => was_proven.unwrap_or(false),
-            None => was_proven.unwrap_or(true),
+            Some(Uptake::Started) | None => was_proven.unwrap_or(true),
         }
     }
 
@@ -219,7 +213,7 @@ fn of_slot(state: &State, service: &Service, slot: u32) -> Vec<Capture> {
             node: home.node,
             volumes: BTreeSet::new(),
             max_pause_ms: 0,
-            stack: service.stack.clone(),
+            stack: home.stack.clone().or_else(|| service.stack.clone()),
             policies: Vec::new(),
             updated_ms: service.updated_ms,
             dumping_jobs: (!writes || service.spec.mode.is_job())

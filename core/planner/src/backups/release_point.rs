@@ -4,7 +4,7 @@ use super::protected::{Capture, captures};
 use super::schedule::obstacle_to_capture;
 use super::versions::{image_of, is_same_image, writers, writes};
 use alloc::vec::Vec;
-use swarm_model::{RESTORE_POINTS_LEVEL, Release, Service, StoredSpec, Volume};
+use swarm_model::{RESTORE_POINTS_LEVEL, Release, ReleaseRun, Service, StoredSpec, Volume};
 use swarm_services::same_container_versions;
 use swarm_state::State;
 
@@ -28,6 +28,14 @@ pub fn awaited_captures(state: &State, stack: &str) -> Vec<Capture> {
     if !all.is_empty() && specs.any(is_risky) { all } else { Vec::new() }
 }
 
+/// True once it is too late for the restore point of this release.
+pub fn has_release_begun(state: &State, stack: &str, number: u32) -> bool {
+    let releases = state.history(stack).into_iter().flat_map(|history| &history.releases);
+    let mut runs =
+        releases.filter(|release| release.number >= number).filter_map(|release| release.run.as_ref());
+    runs.any(ReleaseRun::has_begun)
+}
+
 /// Why a release should not wait for this part of its restore point.
 pub fn obstacle_to_restore_point(state: &State, capture: &Capture) -> Option<&'static str> {
     let has_failed = capture.has_failed(state).then_some("its last backup has failed");
@@ -38,10 +46,14 @@ pub fn obstacle_to_restore_point(state: &State, capture: &Capture) -> Option<&'s
 fn migrates(state: &State, release: &Release, spec: &StoredSpec) -> bool {
     let is_needed = release.dependencies.values().flatten().any(|wait| wait.service == spec.name.as_str());
     let is_migration = spec.hook_steps > 0 || (spec.mode.is_job() && spec.schedule.is_none() && is_needed);
-    let has_run = state.service_named(&spec.name).is_some_and(|service| {
-        !service.awaits_hook() && same_container_versions(service, spec).contains(&service.version)
-    });
+    // New data in a secret or a config makes a new container too.
+    let has_run = spec.files.is_empty()
+        && state.service_named(&spec.name).is_some_and(|service| is_unchanged(service, spec));
     is_migration && !has_run && release.restores.is_none()
+}
+
+fn is_unchanged(service: &Service, spec: &StoredSpec) -> bool {
+    !service.awaits_hook() && same_container_versions(service, spec).contains(&service.version)
 }
 
 fn changes_image(state: &State, capture: &Capture, spec: &StoredSpec) -> bool {

@@ -1,5 +1,6 @@
 //! Plans the restore of all volumes of a stack to one point in time.
 
+use super::DAY_MS;
 use super::choice::Choice;
 use super::inventory::{Inventory, describe};
 use super::protected::{captures, is_needed};
@@ -109,10 +110,24 @@ fn latest<'a>(
             choices.iter().filter(|((_, other), _)| other == holder).map(|(_, other)| other.backup);
         neighbors.any(|other| other.order > own.backup.order && other.volume(name).is_some())
     };
-    let anchor =
-        choices.iter().filter(is_passed_over).map(|(_, own)| own.backup).min_by_key(|backup| backup.order);
-    for (target, aligned) in anchor.map(|anchor| beside(inventory, targets, anchor)).unwrap_or_default() {
-        choices.entry(target).and_modify(|choice| choice.backup = aligned.backup);
+    let oldest = choices.iter().filter(is_passed_over).min_by_key(|(_, own)| own.backup.order);
+    let Some((&(culprit, _), &Choice { backup: anchor, .. })) = oldest else { return Ok(choices) };
+    let newest =
+        choices.values().map(|choice| choice.backup).max_by_key(|backup| backup.order).unwrap_or(anchor);
+    let why = format!("no backup after {} has a usable copy of {culprit}", describe(anchor));
+    if newest.at_ms.abs_diff(anchor.at_ms) > DAY_MS {
+        return Err(RestoreError::Undecided(format!(
+            "cannot choose a restore point: {why}; for that one, pass `--at {}`; for the latest, {}, pass `--at {}`",
+            anchor.short_id(),
+            describe(newest),
+            newest.short_id()
+        )));
+    }
+    for (target, aligned) in beside(inventory, targets, anchor) {
+        if let Some(choice) = choices.get_mut(&target).filter(|choice| choice.backup != aligned.backup) {
+            choice.backup = aligned.backup;
+            choice.warnings.push(format!("the latest backup of {} is not used, because {why}", target.0));
+        }
     }
     Ok(choices)
 }

@@ -1,5 +1,6 @@
 //! Says which programs have a volume's data open, and warns if a restore gives it to others.
 
+use super::MINUTE_MS;
 use crate::counts::{count_wanted, finished_slots};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -10,6 +11,9 @@ use swarm_model::{
 use swarm_services::TaskTemplate;
 use swarm_spec::image;
 use swarm_state::State;
+
+/// A program that rejects its data exits sooner.
+const SHORTEST_RUN_MS: u64 = 5_000;
 
 /// The services that may write to the copy of a volume on this node.
 pub(super) fn writers<'s>(state: &'s State, node: NodeId, name: &'s str) -> Vec<&'s Service> {
@@ -46,6 +50,8 @@ pub(super) enum Uptake {
     /// It starts, or waits for something else than the data.
     Unknown,
     Failing,
+    /// It runs, but may still exit.
+    Started,
     Up,
 }
 
@@ -56,40 +62,35 @@ pub(super) fn uptake(state: &State, node: NodeId, name: &str, now_ms: u64) -> Op
         !service.spec.mode.is_job() && count_wanted(state, service, now_ms) > completed
     };
     let servers = writers(state, node, name).into_iter().filter(should_run);
-    servers.map(|server| uptake_of(state, server, node, now_ms)).max()
+    let best = |server| tasks_on(state, server, node).map(|task| uptake_of(task, server, now_ms)).max();
+    servers.map(|server| best(server).unwrap_or(Uptake::Unknown)).max()
 }
 
-fn uptake_of(state: &State, server: &Service, node: NodeId, now_ms: u64) -> Uptake {
-    let is_failing = |task: &Task| task.node == node && task.wanted && task.status.failures > 0;
-    if up_tasks(state, server, node, now_ms).next().is_some() {
+fn uptake_of(task: &Task, server: &Service, now_ms: u64) -> Uptake {
+    let stable_ms = server.spec.update.monitor_ms.clamp(SHORTEST_RUN_MS, MINUTE_MS);
+    let has_lasted = task.is_running() && now_ms.abs_diff(task.status.since_ms) >= stable_ms;
+    if has_lasted || task.status.is_periodic() {
         Uptake::Up
-    } else if state.tasks_of(&server.id).any(is_failing) {
+    } else if task.status.failures > 0 {
         Uptake::Failing
+    } else if task.is_running() {
+        Uptake::Started
     } else {
         Uptake::Unknown
     }
 }
 
-/// A task that has failed before has to prove itself.
-fn up_tasks<'s>(
-    state: &'s State,
-    service: &'s Service,
-    node: NodeId,
-    now_ms: u64,
-) -> impl Iterator<Item = &'s Task> {
-    let is_up = move |task: &Task| {
-        (task.is_running() && task.status.failures == 0)
-            || task.has_recorded_monitor_run(&service.spec, now_ms)
-            || task.status.is_periodic()
-    };
-    state.tasks_of(&service.id).filter(move |task| task.node == node && is_up(task))
+fn tasks_on<'s>(state: &'s State, service: &'s Service, node: NodeId) -> impl Iterator<Item = &'s Task> {
+    state.tasks_of(&service.id).filter(move |task| task.node == node && task.wanted)
 }
 
 /// Leaves `is_unproven` to the caller.
 pub(super) fn data_version(state: &State, node: NodeId, saved: &SavedVolume, now_ms: u64) -> DataVersion {
     let mut version = DataVersion::default();
     for service in writers(state, node, &saved.name) {
-        let running = up_tasks(state, service, node, now_ms).map(|task| task.version).max();
+        let started =
+            tasks_on(state, service, node).filter(|task| uptake_of(task, service, now_ms) >= Uptake::Started);
+        let running = started.map(|task| task.version).max();
         let spec = running.or(service.stable_version()).and_then(|version| service.spec_of(version));
         version.images.insert(service.spec.name.to_string(), image_of(spec.unwrap_or(&service.spec)));
     }

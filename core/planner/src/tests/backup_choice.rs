@@ -76,6 +76,13 @@ fn older_swarmd_that_returns_does_not_overtake_the_restored_cluster() {
     all.push(cluster.of_data(4));
     let (id, warnings) = cluster.default_of(&all, 0).unwrap();
     assert!(id == "4" && warnings.contains("`--at 9`"), "{warnings}");
+
+    // Now it is one of the cluster's own nodes that has made it.
+    cluster.connect_at_level(2, BACKUPS_LEVEL);
+    let result = Ok(BackupSuccess { order: 9, ..Default::default() });
+    cluster.accept(BackupChange::Note { location: location(), subjects: vec![data()], result });
+    cluster.connect(2);
+    assert_eq!(cluster.default_of(&all, 0), Ok(("9".into(), String::new())));
 }
 
 #[test]
@@ -102,6 +109,7 @@ fn unreadable_snapshot_is_a_question_unless_the_latest_is_known() {
     let result = Ok(BackupSuccess { order: 5, ..Default::default() });
     cluster.accept(BackupChange::Note { location: location(), subjects: vec![data()], result });
     assert!(cluster.default_of(&all, 1).is_ok());
+    assert!(cluster.default_of(&[cluster.of_data(4)], 0).unwrap().1.contains("is missing"));
     cluster.lose(2);
     let wish = ReplacementWish { old: id(2), new: id(3), at: &[] };
     let plan = plan_replacement(&Inventory::new(&cluster.state, &[], 1), wish, &mut || [7; 16]).unwrap();

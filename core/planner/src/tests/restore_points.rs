@@ -24,8 +24,10 @@ fn db(image: &str) -> StoredSpec {
     with_data("db", "data", image, "h2", &[])
 }
 
+const HOOK: [(&str, &str); 1] = [(PRE_START_LABEL, r#"[{"command": ["migrate"]}]"#)];
+
 fn hooked_web(image: &str) -> StoredSpec {
-    with_data("web", "uploads", image, "h2", &[(PRE_START_LABEL, r#"[{"command": ["migrate"]}]"#)])
+    with_data("web", "uploads", image, "h2", &HOOK)
 }
 
 fn shop(web_host: &str) -> Cluster {
@@ -148,6 +150,10 @@ fn stack_stops_only_when_all_downloads_are_verified() {
     cluster.advance_restore(second, RestoreStep::StopTasks);
     cluster.settle();
     assert_eq!(cluster.action_of(first), RestoreAction::Install);
+    cluster.advance_restore(first, RestoreStep::Install { kept: BTreeMap::new() });
+    let step = after_failed_attempt(&cluster.state, second, "its node restarts".into(), true);
+    cluster.advance_restore(second, step);
+    assert_eq!(cluster.state.restore(&second.id).unwrap().phase, RestorePhase::Stopping);
 
     cluster.state = state;
     cluster.advance_restore(second, RestoreStep::Fail("damaged".into()));
@@ -165,9 +171,35 @@ fn point_with_a_failing_database_is_passed_over_for_the_uploads_too() {
     assert_eq!(Vec::from_iter(all[1].volumes.iter().map(|saved| saved.version.is_unproven)), [true, false]);
     let [only] = &cluster.plan_stack(&all, None).restores[..] else { panic!() };
     assert_eq!((&only.backup.id, only.volumes.len()), (&all[0].id, 2));
-    assert!(!cluster.is_data_due_in(0));
     cluster.report_status(task, |status| TaskStatus { state: TaskState::Running, failures: 0, ..status });
-    assert!(cluster.is_data_due_in(0));
+    assert_eq!([0, 10_000].map(|ms| cluster.is_data_due_in(ms)), [false, true]);
+
+    all[1].at_ms += 48 * HOUR_MS;
+    let wish = StackWish { stack: "shop", at: None, node: None };
+    let planned = plan_stack_restore(&Inventory::new(&cluster.state, &all, 0), wish, &mut || [7; 16]);
+    assert!(matches!(planned, Err(RestoreError::Undecided(_))));
+}
+
+#[test]
+fn volume_outside_the_point_gets_no_later_backup() {
+    let mut cluster = shop("h3");
+    let mut all = cluster.back_up_all();
+    cluster.now_ms += HOUR_MS;
+    let point = cluster.back_up_all().remove(1);
+    all.extend(cluster.back_up_all().into_iter().chain([point.clone()]));
+    assert_eq!(cluster.plan_stack(&all, Some(&point.id)).restores[0].backup.id, all[0].id);
+}
+
+#[test]
+fn migration_on_a_lost_node_does_not_hold_the_backups() {
+    let mut cluster = shop("h3");
+    cluster.back_up_all();
+    cluster.commit(vec![deploy(1, with_data("web", "uploads", "web:2", "h3", &HOOK))]);
+    cluster.note_point();
+    cluster.run_for(10_000);
+    cluster.lose(3);
+    cluster.run_for(HOUR_MS);
+    assert!(cluster.is_data_due_in(2 * HOUR_MS));
 }
 
 #[test]
@@ -217,7 +249,7 @@ fn no_backup_holds_half_a_migration_and_the_failure_names_the_point() {
     cluster.back_up_all();
     let capture = captures(&cluster.state).remove(0);
     let mark = capture.migration_mark(&cluster.state);
-    let is_overtaken = |cluster: &Cluster| capture.is_overtaken(&cluster.state, BackupReason::Schedule, mark);
+    let is_overtaken = |cluster: &Cluster| capture.is_overtaken(&cluster.state, mark);
     cluster.commit(vec![deploy(1, hooked_web("web:2"))]);
     assert!(!is_overtaken(&cluster));
     cluster.note_point();

@@ -46,7 +46,7 @@ pub enum BackupChange {
         location: KeyText,
         damage: Option<RepositoryDamage>,
     },
-    /// An operator has removed backups of these orders.
+    /// The repository no longer has the backups of these orders.
     NoteRemoval(Vec<u64>),
     /// Also for a release that has gone on without it, or has ended.
     NoteRestorePoint {

@@ -6,7 +6,7 @@ use alloc::format;
 use alloc::string::ToString;
 use swarm_model::{
     BackupSettings, BackupStatus, BackupSubject, Node, NodeId, NodeState, REPLACES_LABEL_PREFIX, RequestId,
-    VolumeRestore, is_plain_volume_name,
+    RestorePhase, VolumeRestore, is_plain_volume_name,
 };
 
 impl State {
@@ -37,6 +37,13 @@ impl State {
         let group = member.group;
         let records = self.tables.restores.values().map(|record| &**record);
         records.filter(move |record| group.is_some() && record.group == group)
+    }
+
+    /// True if it, or another member of its group, may have replaced a volume.
+    pub fn may_have_installed(&self, record: &VolumeRestore) -> bool {
+        let is_past_stop =
+            |one: &VolumeRestore| matches!(one.phase, RestorePhase::Installing | RestorePhase::Complete);
+        is_past_stop(record) || self.restore_group(record).any(is_past_stop)
     }
 
     /// The restore that replaces this copy of a volume. A new volume has no record that ties tasks to its node, so it counts on all nodes.

@@ -3,7 +3,7 @@
 use crate::State;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use swarm_model::{DnsName, HookState, Revision, Service, VolumeRestore, is_derived_job};
+use swarm_model::{DnsName, HookState, NodeState, Revision, Service, Task, VolumeRestore, is_derived_job};
 
 #[derive(Debug, Default)]
 pub struct Migrations<'s> {
@@ -23,18 +23,21 @@ pub struct MigrationMark {
 }
 
 impl State {
-    /// A job that has failed does not count as running, because it may start again forever.
+    /// A task on a lost node does not count as running, and nor does a job that has failed. Either may stay so forever.
     pub fn migration_mark(&self, stack: &str) -> MigrationMark {
+        let may_run = |task: &Task| {
+            self.node(&task.node)
+                .is_some_and(|node| !matches!(node.status.state, NodeState::Down | NodeState::Disconnected))
+        };
         let mut mark = MigrationMark::default();
         for service in self.services().filter(|service| service.stack.as_deref() == Some(stack)) {
             if let Some(hook) = &service.gates.hook {
-                mark.is_running |=
-                    hook.state == HookState::Running || self.step_tasks(service).next().is_some();
+                mark.is_running |= hook.state == HookState::Running || self.step_tasks(service).any(may_run);
                 mark.latest = mark.latest.max(hook.started);
             }
             if service.spec.mode.is_job() && self.is_migration(service) {
                 for task in self.tasks_of(&service.id).filter(|task| task.status.failures == 0) {
-                    mark.is_running |= task.status.has_running_container();
+                    mark.is_running |= task.status.has_running_container() && may_run(task);
                     mark.latest = mark.latest.max(task.revision);
                 }
             }

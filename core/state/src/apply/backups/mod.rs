@@ -15,7 +15,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
     Ancestor, BackupFailure, BackupStatus, BackupSubject, BackupSuccess, Fork, KeyText, MAX_PAST_EPOCHS,
-    NodeId, Repository, RepositoryDamage, Verification, Volume,
+    NodeId, RESTORE_POINTS_LEVEL, Repository, RepositoryDamage, Verification, Volume,
 };
 
 pub fn change(step: &mut Step<'_>, change: &BackupChange) -> Result<Reply, Refusal> {
@@ -142,8 +142,12 @@ fn note(step: &mut Step<'_>, subject: &BackupSubject, result: &Result<BackupSucc
     let mut status = known.unwrap_or_else(|| unattempted(step, subject.clone()));
     match result {
         Ok(success) => {
-            let last_order = &mut step.state.tables.backup_settings.last_order;
-            *last_order = success.order.max(*last_order);
+            let is_of_older_node = is_of_older_node(step, subject);
+            let settings = &mut step.state.tables.backup_settings;
+            settings.last_order = success.order.max(settings.last_order);
+            if is_of_older_node && !settings.ancestors.is_empty() {
+                settings.last_order_of_older_node = Some(success.order);
+            }
             status.since_ms = status.since_ms.min(success.at_ms);
             status.success = Some(*success);
             status.failure = None;
@@ -154,6 +158,11 @@ fn note(step: &mut Step<'_>, subject: &BackupSubject, result: &Result<BackupSucc
         }
     }
     put(step, status);
+}
+
+fn is_of_older_node(step: &Step<'_>, subject: &BackupSubject) -> bool {
+    let BackupSubject::Volume { node, .. } = subject else { return false };
+    step.state.node(node).is_some_and(|node| node.features < RESTORE_POINTS_LEVEL)
 }
 
 /// The old status stays until the leader has removed the mirror on that node.

@@ -6,7 +6,7 @@ use super::{migrations, of_volume, unattempted};
 use crate::apply::volume_move::{bounded, move_record, records_on, unmark_outdated};
 use crate::apply::{Step, hook, node, ownership, role, slot, task};
 use crate::limits::{MAX_ACTIVE_RESTORES, MAX_RECORDED_RESTORES};
-use crate::{Event, Refusal, RestoreStep, VolumeConflict, size};
+use crate::{Event, Refusal, RestoreStep, State, VolumeConflict, size};
 use alloc::format;
 use alloc::string::ToString;
 use alloc::sync::Arc;
@@ -71,7 +71,7 @@ pub fn advance(step: &mut Step<'_>, id: RequestId, attempt: u32, next: &RestoreS
     // Nothing has changed yet, so the tasks may run during the next download.
     if matches!(next, RestoreStep::BeginAttempt | RestoreStep::NoteError(_)) {
         record.is_downloaded = false;
-        if record.phase == RestorePhase::Stopping {
+        if record.phase == RestorePhase::Stopping && !step.state.may_have_installed(&record) {
             record.phase = RestorePhase::Downloading;
         }
     }
@@ -103,7 +103,7 @@ pub fn advance(step: &mut Step<'_>, id: RequestId, attempt: u32, next: &RestoreS
                 migrations::repeat(step, &record);
             }
             give_up_group(step, &record);
-            record.phase = failed(&record, reason);
+            record.phase = failed(step.state, &record, reason);
         }
         (RestoreStep::Install { .. } | RestoreStep::Finish, _) => {
             return Err(VolumeConflict::RestoreEnded.into());
@@ -122,7 +122,10 @@ fn give_up_group(step: &mut Step<'_>, culprit: &VolumeRestore) {
         for other in members.into_iter().filter(|other| other.id != culprit.id) {
             put(
                 step,
-                VolumeRestore { phase: failed(&other, "the rest of the stack is not restored"), ..other },
+                VolumeRestore {
+                    phase: failed(step.state, &other, "the rest of the stack is not restored"),
+                    ..other
+                },
             );
         }
     }
@@ -136,14 +139,17 @@ pub fn cancel(step: &mut Step<'_>, id: RequestId) -> Result<(), Refusal> {
 /// A recovered state may be old. Repeating a restore that has completed since would replace newer data.
 pub fn fail_after_recovery(step: &mut Step<'_>) {
     for record in step.state.active_restores().cloned().collect::<Vec<_>>() {
-        put(step, VolumeRestore { phase: failed(&record, "the cluster was recovered"), ..record });
+        put(
+            step,
+            VolumeRestore { phase: failed(step.state, &record, "the cluster was recovered"), ..record },
+        );
     }
 }
 
-fn failed(record: &VolumeRestore, reason: &str) -> RestorePhase {
-    let outcome = match record.phase {
-        RestorePhase::Installing => "some volumes may have been replaced already",
-        _ => "no volume was changed",
+fn failed(state: &State, record: &VolumeRestore, reason: &str) -> RestorePhase {
+    let outcome = match state.may_have_installed(record) {
+        true => "some volumes may have been replaced already",
+        false => "no volume was changed",
     };
     RestorePhase::Failed(format!("{}; {outcome}", bounded(reason)))
 }

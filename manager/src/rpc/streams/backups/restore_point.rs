@@ -33,7 +33,7 @@ pub async fn make_for_release(ctx: &ManagerContext, stack: &str, release: u32) -
             None => captures.push(capture),
         }
     }
-    let made = attempt(ctx, &captures, release).await;
+    let made = attempt(ctx, &captures, stack, release).await;
     let made =
         made.unwrap_or_else(|failure| Point { failures: vec![failure.message().into()], ..Point::default() });
     failures.extend(made.failures);
@@ -44,11 +44,17 @@ pub async fn make_for_release(ctx: &ManagerContext, stack: &str, release: u32) -
     write(ctx, BackupChange::NoteRestorePoint { stack: stack.into(), release, point }).await
 }
 
-async fn attempt(ctx: &ManagerContext, captures: &[Capture], release: u32) -> Result<Point, Status> {
+async fn attempt(
+    ctx: &ManagerContext,
+    captures: &[Capture],
+    stack: &str,
+    release: u32,
+) -> Result<Point, Status> {
     if captures.is_empty() {
         return Ok(Point::default());
     }
-    let run = Run::begin(ctx, BackupReason::Release(release)).await?;
+    let mut run = Run::begin(ctx, BackupReason::Release(release)).await?;
+    run.release = Some((stack, release));
     let made = async { Ok(run.make_point(captures).await) };
     try_join(made, run.check_responds()).await.map(|(point, ())| point)
 }

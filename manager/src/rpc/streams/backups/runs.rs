@@ -9,7 +9,7 @@ use crate::rpc::failure::refusal;
 use std::time::Instant;
 use swarm_model::{Backup, BackupReason, BackupSubject, BackupSuccess, RESTORE_POINTS_LEVEL, Repository};
 use swarm_os::now_ms;
-use swarm_planner::backups::{Capture, draft, state_fingerprint};
+use swarm_planner::backups::{Capture, draft, has_release_begun, state_fingerprint};
 use swarm_proto::stream::broken;
 use swarm_proto::v1::{self, node_backup_request::Action};
 use swarm_restic::Restic;
@@ -21,6 +21,8 @@ pub(super) struct Run<'a> {
     pub(super) ctx: &'a ManagerContext,
     pub(super) restic: Restic,
     pub(super) draft: Backup,
+    /// The stack and the number of the release that waits for this run.
+    pub(super) release: Option<(&'a str, u32)>,
     fingerprint: u64,
     began: Instant,
 }
@@ -64,6 +66,7 @@ impl<'a> Run<'a> {
             ctx,
             restic: writable_restic(ctx)?,
             draft: ctx.replica.read(|state| draft(state, reason, now_ms())).ok_or_else(broken)?,
+            release: None,
             fingerprint: ctx.replica.read(state_fingerprint),
             began: Instant::now(),
         })
@@ -125,7 +128,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// The node limits each of its steps, and a node that fails ends the stream. `None` if the copy was given up before its upload.
+    /// The node limits each of its steps, and a node that fails ends the stream. `None` if a deploy has overtaken the copy.
     async fn capture(&self, capture: &Capture) -> Result<Option<v1::StoredBackup>, Status> {
         let replica = &self.ctx.replica;
         check_not_succeeded(self.ctx, &self.restic).await?;
@@ -151,11 +154,15 @@ impl<'a> Run<'a> {
             }
             stream.tx.message(&v1::Proceed {}).await?;
         }
-        stream.rx.message().await?.ok_or_else(broken).map(Some)
+        let stored = stream.rx.message().await?.ok_or_else(broken)?;
+        // An older node does not say when it has made its copy.
+        Ok(Some(stored)
+            .filter(|_| asks_before_upload || !replica.read(|state| self.is_overtaken(state, capture, mark))))
     }
 
     fn is_overtaken(&self, state: &State, capture: &Capture, before: MigrationMark) -> bool {
-        self.draft.reason().is_some_and(|reason| capture.is_overtaken(state, reason, before))
+        capture.is_overtaken(state, before)
+            || self.release.is_some_and(|(stack, number)| has_release_begun(state, stack, number))
     }
 }
 

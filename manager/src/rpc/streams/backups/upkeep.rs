@@ -4,11 +4,14 @@ use super::repository::{check_has_no_successor, check_not_succeeded, with_invent
 use super::runs::{Run, write};
 use crate::rpc::ManagerContext;
 use std::collections::BTreeSet;
-use swarm_model::{Backup, BackupReason, BackupSubject, RepositoryDamage, Verification, short_backup_id};
+use swarm_model::{
+    Backup, BackupReason, BackupSubject, RESTORE_POINTS_LEVEL, RepositoryDamage, Verification,
+    short_backup_id,
+};
 use swarm_os::now_ms;
-use swarm_planner::backups::next_order;
+use swarm_planner::backups::{next_order, noted_orders};
 use swarm_restic::Damage;
-use swarm_state::BackupChange;
+use swarm_state::{BackupChange, State};
 use tonic::Status;
 
 /// Each takes a run of restic. The newest ones are examined.
@@ -26,12 +29,27 @@ pub async fn check(ctx: &ManagerContext) -> Result<(), Status> {
 
 impl Run<'_> {
     async fn prune(&self) -> Result<(), Status> {
+        let noted = self.ctx.replica.read(noted_orders);
         let listing = self.restic.list().await?;
         check_has_no_successor(self.ctx, &listing).await?;
+        self.repeat_missing(with_inventory(self.ctx, &listing, |inventory| inventory.missing(&noted)))
+            .await?;
         let expired: Vec<Backup> = with_inventory(self.ctx, &listing, |inventory| {
             inventory.expired().into_iter().cloned().collect()
         });
         Ok(self.restic.prune(&Vec::from_iter(&expired)).await?)
+    }
+
+    /// restic cannot know that a snapshot's file is gone.
+    async fn repeat_missing(&self, orders: Vec<u64>) -> Result<(), Status> {
+        if orders.is_empty() || self.ctx.replica.read(State::feature_level) < RESTORE_POINTS_LEVEL {
+            return Ok(());
+        }
+        tracing::warn!(
+            count = orders.len(),
+            "the latest backups are missing from the repository, and are made again"
+        );
+        write(self.ctx, BackupChange::NoteRemoval(orders)).await
     }
 
     async fn check(&self) -> Result<(), Status> {
