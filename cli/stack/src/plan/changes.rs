@@ -83,9 +83,7 @@ pub fn spec_changes(deployed: &ServiceSpec, wanted: &ServiceSpec) -> Vec<Change>
 pub fn exact_changes(deployed: &ServiceSpec, wanted: &ServiceSpec) -> Vec<Change> {
     let mut now = comparable(wanted.clone());
     let mut before = comparable(deployed.clone());
-    let mut changes = copy_changes(&before.bind_copies(), &now.bind_copies());
-    before.labels.remove(COPIES_LABEL);
-    now.labels.remove(COPIES_LABEL);
+    let mut changes = copy_changes(&deployed.bind_copies(), &wanted.bind_copies());
     // Each value is taken out of both specs, so that `changed_settings` does not report it again.
     let (from, to) = (take(&mut before.task.container.image), take(&mut now.task.container.image));
     if image::canonical(&from) != image::canonical(&to) {
@@ -307,11 +305,11 @@ fn changed_variables(before: &[String], now: &[String]) -> Vec<String> {
     names.into_iter().filter(|name| before.get(name) != now.get(name)).map(shown).map(String::from).collect()
 }
 
-/// The spec with its defaults, and without the values that only repeat others.
+/// The spec with its defaults, and without the keys of copies and the values that only repeat others.
 pub fn comparable(spec: ServiceSpec) -> ServiceSpec {
     let mut spec = spec.with_defaults();
     spec.name.clear();
-    for label in [IMAGE, DEFAULTS_LABEL, FILES_LABEL, BUILD_VARIABLES_LABEL] {
+    for label in [IMAGE, DEFAULTS_LABEL, FILES_LABEL, BUILD_VARIABLES_LABEL, COPIES_LABEL] {
         spec.labels.remove(label);
     }
     let container = &mut spec.task.container;

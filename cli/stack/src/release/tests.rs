@@ -2,7 +2,8 @@ use super::*;
 use crate::Stack;
 use crate::plan::{Action, Comparison, Deployed, DeployedSecretOrConfig, DeployedService, Plan, Step, plan};
 use crate::tests::one;
-use swarm_model::{FEATURE_LEVEL, STACK_LABEL, Until};
+use swarm_model::{Digest, FEATURE_LEVEL, ImageRef, STACK_LABEL, Until};
+use swarm_spec::{BindCopy, FilesKey, ProjectFiles};
 
 const OLD: &str = "services: {web: {image: 'web:1', environment: [A=1], deploy: {replicas: 2}}}";
 const NEW: &str = "services: {web: {image: 'web:2', environment: [A=2], deploy: {replicas: 5}}}";
@@ -192,4 +193,21 @@ fn rollback_keeps_the_backups_of_a_volume() {
     };
     let plan = rollback(&release(&file(1, "")), &cluster(&file(2, "x-backup: '@daily'")));
     assert_eq!(plan.lines(), ["~ service shop_db: image 2 → 1"]);
+}
+
+#[test]
+fn copy_of_a_bind_mount_survives_a_rollback_and_shows_no_key() {
+    let with_copy = |byte| {
+        let mut release = release("services: {web: {image: web, volumes: ['./a:/a:ro']}}");
+        let image = ImageRef::new(None, "a", Digest([byte; 32]));
+        let files = ProjectFiles { image, key: FilesKey([byte; 32]), path: "./a".into() };
+        let copy = BindCopy { source: "/srv/a".into(), target: "/a".into(), files };
+        release.services.get_mut("shop_web").unwrap().set_bind_copies(vec![copy]);
+        release
+    };
+    let [old, new] = [1, 2].map(with_copy);
+    assert_eq!(diff(&old, &new), ["~ service shop_web: backup copy of ./a"]);
+    let mut deployed = cluster(NEW);
+    web(&mut deployed).spec = new.services["shop_web"].clone();
+    assert!(!rollback(&old, &deployed).has_changes());
 }
