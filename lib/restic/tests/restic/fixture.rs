@@ -32,6 +32,7 @@ pub struct Saved {
 
 fn draft() -> Backup {
     Backup {
+        origin: None,
         id: String::new(),
         cluster: "a".repeat(25).parse().unwrap(),
         at_ms: 1,

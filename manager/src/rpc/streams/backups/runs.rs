@@ -156,8 +156,8 @@ impl<'a> Run<'a> {
         }
         let stored = stream.rx.message().await?.ok_or_else(broken)?;
         // An older node does not say when it has made its copy.
-        Ok(Some(stored)
-            .filter(|_| asks_before_upload || !replica.read(|state| self.is_overtaken(state, capture, mark))))
+        let is_timely = asks_before_upload || !replica.read(|state| self.is_overtaken(state, capture, mark));
+        Ok(is_timely.then_some(stored))
     }
 
     fn is_overtaken(&self, state: &State, capture: &Capture, before: MigrationMark) -> bool {
