@@ -195,6 +195,8 @@ full-packages: packages
 	@PATH=$$PATH:target/tools/seaweedfs/bin command -v weed >/dev/null \
 	  || micromamba create -qy -p $(CURDIR)/target/tools/seaweedfs -c conda-forge seaweedfs \
 	  || echo "The test of backups in S3 needs SeaweedFS. Put weed into PATH, or install micromamba." >&2
+	@scripts/postgres-images.sh >/dev/null \
+	  || echo "The tests of the PostgreSQL guides need its versions 17 and 18 from conda-forge. Install micromamba." >&2
 
 bench-packages:
 	@deploy/packages.sh $(BENCH_PACKAGES)
