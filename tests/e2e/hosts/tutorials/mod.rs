@@ -4,6 +4,7 @@
 
 mod internet;
 mod page;
+mod postgres;
 mod reader;
 
 use super::laptop::{SOURCE, allow_logins};
