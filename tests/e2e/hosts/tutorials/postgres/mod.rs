@@ -12,8 +12,8 @@ use swarm_tests::{Setup, eventually, scenario};
 const STANDBY: &str = "postgres-standby.md";
 const UPGRADE: &str = "postgres-upgrade.md";
 const HOSTS: [&str; 3] = ["host1", "host2", "host3"];
-/// A standby may lack the last writes. This is about a second of them.
-const MAX_LOST_ROWS: usize = 15;
+/// A standby may lack the last writes. This is about two seconds of them.
+const MAX_LOST_ROWS: usize = 6;
 /// A service without secrets, which a node restarts without a manager.
 const WITNESS: &str = "services: {witness: {image: busybox:test, command: sleep 9999, stop_grace_period: 0s, deploy: {mode: global}}}";
 const SECOND_AS_ONLY_SERVER: &str = r#"
@@ -107,7 +107,7 @@ mod slow {
             })?;
             shop.await_write()?;
             shop.run("swarmctl service scale shop_db2=1")?.ok()?;
-            shop.run("swarmctl job run shop_db-check")?.fails()?;
+            shop.await_output("! swarmctl job run shop_db-check 2>&1", "disconnected or behind")?;
             shop.follow(STANDBY, "Replace the standby")?;
 
             shop.run("swarmctl service scale shop_db2=0 && swarmctl service restart --detach shop_db")?

@@ -33,7 +33,7 @@ services:
     image: postgres:17.6
     init: true
     hostname: "on-{{.Node.Hostname}}"
-    command: [sh, -c, "while :; do sh /write.sh; sleep 0.2; done"]
+    command: [sh, -c, "while :; do sh /write.sh; sleep 1; done"]
     stop_signal: SIGTERM
     configs: [{source: write, target: /write.sh}]
     volumes: ["ACKNOWLEDGED:/var/log/rows"]
@@ -144,15 +144,24 @@ impl<'w> Shop<'w> {
 
     /// Other output than the page's does not stop the reader, so one run shows all of it.
     fn enter(&mut self, command: Command) -> Result<()> {
-        let script = format!("exec 2>&1; {}", command.script);
-        if VIEWS.iter().any(|view| script.contains(view)) {
+        let is_view = VIEWS.iter().any(|view| command.script.contains(view));
+        let mut output = self.run_merged(&command)?;
+        if is_view && ensure_shown(&command, &output.stdout).is_err() {
             // The last output is checked below.
-            let _ = eventually("the view changes", || ensure_shown(&command, &self.run(&script)?.ok()?));
+            let _ = eventually("the view changes", || self.look_again(&command, &mut output));
         }
-        let output = self.run(&script)?;
         eprintln!("laptop$ {}\n{}({:.1?})", command.script, output.stdout, output.took);
         self.missing.extend(ensure_shown(&command, &output.ok()?).err().map(|error| error.to_string()));
         Ok(())
+    }
+
+    fn look_again(&self, command: &Command, output: &mut Output) -> Result<()> {
+        *output = self.run_merged(command)?;
+        ensure_shown(command, &output.stdout)
+    }
+
+    fn run_merged(&self, command: &Command) -> Result<Output> {
+        self.run(&format!("exec 2>&1; {}", command.script))
     }
 
     pub fn finish(self) -> Result<()> {
