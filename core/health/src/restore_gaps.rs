@@ -2,6 +2,7 @@
 //!
 //! These are notes, because another tool may back up a path, and the files may be a cache.
 
+use crate::commands::push_image;
 use crate::listing::name_some;
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -71,7 +72,10 @@ impl RestoreGaps {
             note(
                 "no backup has these images, and no registry has confirmed them",
                 &self.images,
-                "if one exists only on a node, upload it with `swarmctl image push`, and deploy that",
+                &format!(
+                    "if one exists only on a node, upload it with `{}`, and deploy that",
+                    push_image(None)
+                ),
             ),
         ];
         notes.into_iter().flatten().collect()

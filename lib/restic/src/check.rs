@@ -6,8 +6,9 @@
 use crate::cache::{self, Cache};
 use crate::command::{Invocation, LONG_PATIENCE};
 use crate::damage::{Damage, Findings, Share};
+use crate::error::ResticError;
 use crate::process::{Limit, Reader};
-use crate::{Restic, ResticError};
+use crate::restic::Restic;
 use std::ops::ControlFlow;
 
 /// restic assigns a pack to a share by the first byte of its ID.

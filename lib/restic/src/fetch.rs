@@ -1,9 +1,11 @@
 //! Downloads a backup, and tells a damaged one from a failing storage.
 
+use crate::cache;
 use crate::command::{Invocation, LONG_PATIENCE};
+use crate::error::ResticError;
 use crate::messages::{corrupt_file, says_corrupt};
 use crate::process::{Finished, Limit, Reader};
-use crate::{LIST_DEADLINE, OPEN_DEADLINE, Restic, ResticError, cache};
+use crate::restic::{LIST_DEADLINE, OPEN_DEADLINE, Restic};
 use std::fs::File;
 use std::ops::ControlFlow;
 

@@ -1,9 +1,10 @@
 //! Deletes backups. restic exits with 0 after it has skipped a snapshot or failed to delete a file, so the result is verified.
 
 use crate::command::Invocation;
+use crate::error::ResticError;
 use crate::messages::is_id;
 use crate::process::Limit;
-use crate::{Restic, ResticError};
+use crate::restic::Restic;
 use std::collections::BTreeSet;
 use swarm_model::Backup;
 

@@ -1,9 +1,11 @@
 //! Lists the backups and the repository's files. A list is either complete, or says what it lacks.
 
 use crate::command::Invocation;
+use crate::error::ResticError;
 use crate::messages::{ID_CHARS, corrupt_file, is_id};
 use crate::process::{Finished, Limit, Reader};
-use crate::{LIST_DEADLINE, Restic, ResticError, cache, tags};
+use crate::restic::{LIST_DEADLINE, Restic};
+use crate::{cache, tags};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use swarm_model::Backup;

@@ -3,9 +3,10 @@
 use crate::check::pack_path;
 use crate::command::Invocation;
 use crate::damage::{Damage, Findings};
+use crate::error::ResticError;
 use crate::messages::version_in;
 use crate::process::{Limit, Reader};
-use crate::{OPEN_DEADLINE, Restic, ResticError};
+use crate::restic::{OPEN_DEADLINE, Restic};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::path::Path;

@@ -5,8 +5,9 @@
 
 use crate::cache::{Scratch, blocking};
 use crate::command::Invocation;
+use crate::error::ResticError;
+use crate::restic::Restic;
 use crate::store::summary;
-use crate::{Restic, ResticError};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::fs::{self, File};

@@ -1,8 +1,10 @@
 //! Uploads a backup, also if earlier ones are damaged.
 
 use crate::command::Invocation;
+use crate::error::ResticError;
 use crate::process::Finished;
-use crate::{Restic, ResticError, cache, tags};
+use crate::restic::Restic;
+use crate::{cache, tags};
 use serde::Deserialize;
 use std::fs::File;
 use swarm_model::Backup;

@@ -78,7 +78,7 @@ fn of_damage(damage: &RepositoryDamage, repair_error: Option<&str>) -> Finding {
         None if damage.redo_through.is_some() => {
             "Find out why the storage has lost data. The cluster repairs the repository, and makes new backups.".into()
         }
-        None if ids.is_empty() => "Run `restic check` on the repository, and follow its advice.".into(),
+        None if ids.is_empty() => "No backup of swarmd lacks data. Check the snapshots of other programs with restic.".into(),
         None => format!(
             "Find out why the storage has lost data. New backups are whole. To remove the damaged ones, run `{}`",
             remove_backups(&ids)

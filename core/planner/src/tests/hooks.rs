@@ -89,7 +89,8 @@ impl Cluster {
     }
 
     pub(super) fn step(&self) -> Option<Task> {
-        let mut steps = self.state.tasks().filter(|task| task.service != id(1) && task.is_live());
+        let mut steps =
+            self.state.tasks().filter(|task| ![id(1), id(2)].contains(&task.service) && task.is_live());
         let step = steps.next().cloned();
         assert!(steps.next().is_none(), "two steps run at once");
         step

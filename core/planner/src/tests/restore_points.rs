@@ -57,14 +57,16 @@ impl Cluster {
         let mut made = Vec::new();
         for capture in captures(&self.state) {
             let volumes = capture.saved_volumes(&self.state, self.now_ms);
-            let is_unproven = volumes.iter().any(|saved| saved.version.is_unproven);
-            let result = Ok(BackupSuccess {
-                at_ms: point.at_ms,
-                order: point.order,
-                is_unproven,
-                ..Default::default()
-            });
-            self.accept(BackupChange::Note { location: location(), subjects: capture.subjects(), result });
+            for (saved, subject) in volumes.iter().zip(capture.subjects()) {
+                let is_unproven = saved.version.is_unproven;
+                let result = Ok(BackupSuccess {
+                    at_ms: point.at_ms,
+                    order: point.order,
+                    is_unproven,
+                    ..Default::default()
+                });
+                self.accept(BackupChange::Note { location: location(), subjects: vec![subject], result });
+            }
             made.push(Backup { id: format!("{}-{}", made.len(), point.order), volumes, ..point.clone() });
         }
         made
