@@ -53,6 +53,7 @@ mod alone {
             let container = database_container(host)?;
             in_database(host, BUSY_FILE)?;
 
+            during_pause(host, || host.ctl("service exec shop_db -- true")?.ok().map(drop))?.ok()?;
             during_pause(host, || host.kill())?.fails()?;
             await_state(host, "running")?;
             host.start()?;

@@ -18,6 +18,28 @@ use tonic::Status;
 /// How long the engine may take to record that a command has started or exited.
 const STATE_WAIT: Duration = Duration::from_secs(2);
 const STATE_POLL: Duration = Duration::from_millis(20);
+const PAUSE_POLL: Duration = Duration::from_millis(100);
+
+/// Repeats a request that the engine rejects while a backup pauses the container.
+async fn after_pause<T, F>(
+    host: &WorkerContext,
+    container: &str,
+    request: impl Fn() -> F,
+) -> Result<T, DockerError>
+where
+    F: Future<Output = Result<T, DockerError>>,
+{
+    loop {
+        match request().await {
+            Err(DockerError::Refused { status: 409, .. })
+                if host.task_board.own_pauses.includes(container) =>
+            {
+                sleep(PAUSE_POLL).await;
+            }
+            result => return result,
+        }
+    }
+}
 
 pub(super) async fn serve(
     host: &WorkerContext,
@@ -45,7 +67,7 @@ pub(super) async fn serve(
         tty,
         console_size: size.map(|size| [size.rows, size.columns]),
     };
-    let id = docker.create_exec(&container, &config).await.map_err(|error| match error {
+    let id = after_pause(host, &container, || docker.create_exec(&container, &config)).await.map_err(|error| match error {
         // The container is stopped or paused, usually between the attempts of a task that keeps crashing.
         DockerError::Refused { status: 409, message } => Status::failed_precondition(format!(
             "{message}; see `swarmctl service ps`, or start a separate container with `swarmctl service run`"
@@ -53,13 +75,13 @@ pub(super) async fn serve(
         other => engine_status(other),
     })?;
     if detach {
-        return docker
-            .start_exec_detached(&id)
+        return after_pause(host, &container, || docker.start_exec_detached(&id))
             .await
             .map(|()| v1::StreamEnd::default())
             .map_err(engine_status);
     }
-    let connection = docker.start_exec(&id, &config).await.map_err(engine_status)?;
+    let connection =
+        after_pause(host, &container, || docker.start_exec(&id, &config)).await.map_err(engine_status)?;
     let mut guard = HangUpOnDrop { host, command: None };
     let command = guard.command.insert(RunningCommand {
         docker: docker.clone(),
