@@ -187,6 +187,9 @@ pub struct VolumeBackupsArgs {
     /// Remove these backups, with all their volumes
     #[arg(long, value_name = "ID", value_parser = reference, num_args = 1.., conflicts_with_all = ["format", "quiet", "name"])]
     pub remove: Vec<String>,
+    /// Also remove the backups of other clusters and servers
+    #[arg(short, long, requires = "remove")]
+    pub force: bool,
     /// Only list the backups of this volume
     #[arg(value_name = "NAME", value_parser = reference)]
     pub name: Option<String>,

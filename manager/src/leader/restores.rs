@@ -5,14 +5,14 @@ use crate::rpc::ManagerContext;
 use crate::rpc::streams::backups::fetch_backup;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use swarm_model::{RequestId, RestorePhase, Revision, VolumeRestore};
+use swarm_model::{BackupSubject, RequestId, RestorePhase, Revision, VolumeRestore};
 use swarm_os::now_ms;
 use swarm_planner::backups::{RestoreAction, after_failed_attempt, next_restore_action};
 use swarm_proto::stream::broken;
 use swarm_proto::v1;
 use swarm_state::{BackupChange, Command, RestoreStep, State};
 use tokio::time::{Instant, sleep};
-use tonic::Status;
+use tonic::{Code, Status};
 
 const POLL: Duration = Duration::from_millis(200);
 const EXIT_DEADLINE: Duration = Duration::from_secs(30 * 60);
@@ -52,7 +52,12 @@ impl DataWork for VolumeRestore {
     async fn transfer(&self, ctx: &ManagerContext) -> Result<(), Status> {
         tracing::info!(volumes = ?self.volumes.keys(), attempt = self.attempt, "restoring volumes");
         let mut node = fetch_backup(ctx, self).await?;
-        node.rx.message::<v1::Proceed>().await?.ok_or_else(broken)?;
+        let downloaded = node.rx.message::<v1::Proceed>().await;
+        if downloaded.as_ref().is_err_and(|failure| failure.code() == Code::DataLoss) {
+            // The check finds a backup that is whole. An older cluster has none, and rejects this.
+            let _ = write(ctx, BackupChange::Forget(vec![BackupSubject::Check]).into()).await;
+        }
+        downloaded?.ok_or_else(broken)?;
         tokio::select! {
             stopped = stop_tasks(ctx, self) => stopped?,
             ended = node.rx.data() => return Err(ended.err().unwrap_or_else(broken)),

@@ -1815,6 +1815,9 @@ pub struct RestoreStackRequest {
 pub struct RemoveBackupsRequest {
     #[prost(string, repeated, tag = "1")]
     pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// also the whole backups of other clusters and servers
+    #[prost(bool, tag = "2")]
+    pub force: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RemoveBackupsResponse {
@@ -2014,6 +2017,9 @@ pub struct RestoreProgress {
     /// the IDs of the restores that have failed
     #[prost(string, repeated, tag = "4")]
     pub failed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// only the services have yet to start
+    #[prost(bool, tag = "5")]
+    pub is_complete: bool,
 }
 /// From a manager to a node.
 #[derive(Clone, PartialEq, ::prost::Message)]

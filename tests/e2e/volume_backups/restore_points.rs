@@ -84,7 +84,6 @@ mod slow {
             host.ctl("volume restore shop_data")?
                 .refused_naming(&[code::FAILED], &["no volume was changed", &backup_ids(host)?[0]])?;
 
-            repository.configure(host)?;
             let removal = commands::remove_backups(&[damaged]);
             Fix::new("backup-damaged", removal.clone()).find(host)?;
             ensure!(host.ctl("volume ls")?.ok()?.contains("DAMAGED"));
@@ -127,7 +126,9 @@ mod slow {
             let restored = new.ctl("volume restore shop_data")?;
             ensure!(restored.stderr.contains("another server of this cluster"), "{}", restored.stderr);
             ensure!(read_volume(new, "shop_data", "a")? == "current");
-            Ok(())
+            let removal = format!("volume backups --remove {}", id_after(&restored.stderr, "pass `--at ")?);
+            new.ctl(&removal)?.refused_naming(&[code::FAILED], &["another cluster or server"])?;
+            new.ctl(&format!("{removal} --force"))?.ok().map(drop)
         });
     }
 }

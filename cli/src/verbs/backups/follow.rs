@@ -11,6 +11,8 @@ use swarm_proto::v1::{self, backups_request::Action};
 
 const CONTINUES: &str = "the restore continues; `swarmctl volume ls` shows it, and `swarmctl volume restore --cancel NAME` ends it";
 
+const STARTING: &str = "the data is restored, and the services are not up yet; `swarmctl doctor` shows why";
+
 #[derive(Default)]
 struct Restores {
     request: v1::FollowRestores,
@@ -34,14 +36,20 @@ pub async fn follow(
         ))?;
     }
     if result.as_ref().is_err_and(|e| [exit::UNAVAILABLE, exit::INTERRUPTED].contains(&e.exit_code())) {
-        say(&format!("note: {CONTINUES}"));
+        say(&format!("note: {}", if restores.last.is_complete { STARTING } else { CONTINUES }));
     }
     let failed =
         plan.restores.iter().filter(|one| restores.last.failed.contains(&one.id) && !one.earlier.is_empty());
-    let helps =
-        BTreeSet::from_iter(failed.map(|one| format!("to try the backup before it, run `{}`", retry(one))));
+    let helps = BTreeSet::from_iter(failed.map(|one| retry_help(&retry(one))));
     result.map_err(|error| helps.into_iter().fold(error, CliError::with_help))?;
     Ok(!restores.last.is_scheduling_paused)
+}
+
+fn retry_help(command: &str) -> String {
+    format!(
+        "to try the backup before it, run `{command}`\n\
+         if the repository is damaged, `swarmctl doctor` names the newest whole backup in a few minutes"
+    )
 }
 
 /// The command that restores the volumes from their earlier backup.

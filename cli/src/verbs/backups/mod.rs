@@ -43,7 +43,7 @@ fn show_new(backup: &v1::StoredBackup) -> Result<(), CliError> {
 /// `volume backups`
 pub async fn list(target: &Target, args: VolumeBackupsArgs) -> Result<(), CliError> {
     if !args.remove.is_empty() {
-        return remove(target, args.remove).await;
+        return remove(target, v1::RemoveBackupsRequest { ids: args.remove, force: args.force }).await;
     }
     let printer = Printer::<BackupRow>::list(&ListOutput {
         filters: Vec::new(),
@@ -70,9 +70,9 @@ pub async fn list(target: &Target, args: VolumeBackupsArgs) -> Result<(), CliErr
     Ok(end.map(drop)?)
 }
 
-async fn remove(target: &Target, ids: Vec<String>) -> Result<(), CliError> {
+async fn remove(target: &Target, request: v1::RemoveBackupsRequest) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
-    let removed = respond(client.control().remove_backups(v1::RemoveBackupsRequest { ids })).await?;
+    let removed = respond(client.control().remove_backups(request)).await?;
     removed.backups.iter().try_for_each(|backup| print(&removed_backup(backup)))?;
     removed
         .unreadable

@@ -19,7 +19,7 @@ pub struct VolumeRestore {
     pub phase: RestorePhase,
     /// Counts the downloads, from 1. The steps of an earlier attempt are rejected.
     pub attempt: u32,
-    /// Why the last attempt has failed. May be empty.
+    /// Why the last attempt has failed. May be empty. In a group that has failed, only the culprit has one.
     pub last_error: String,
     /// For each volume that holds replaced files, the volume that had them.
     pub kept: BTreeMap<String, String>,

@@ -12,7 +12,7 @@ use swarm_model::{Backup, BackupReason, BackupSubject, BackupSuccess, NodeId, Sa
 /// For this long, a new cluster may have been set up to get back the data of an earlier one.
 const NEWCOMER_MS: u64 = 30 * DAY_MS;
 /// The backups that a schedule starts on several nodes begin within this time.
-const ROUND_MS: u64 = 30_000;
+pub(super) const ROUND_MS: u64 = 30_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Choice<'a> {
@@ -71,13 +71,29 @@ impl<'a> VolumeBackups<'_, 'a> {
     }
 
     /// The backup that goes best with one of other volumes: that of the same restore point, or else the last one before it.
-    pub fn beside(&self, anchor: &Backup) -> Option<&'a Backup> {
+    pub fn beside(&self, anchor: &Backup) -> Option<Choice<'a>> {
         let is_anchor_in_line = self.inventory.line().any(|backup| backup.id == anchor.id);
         let is_related = |(backup, kinship): &&(&Backup, Kinship)| {
             history_of(backup) == history_of(anchor) || (is_anchor_in_line && kinship.is_in_line())
         };
         let related = self.entries.iter().filter(is_related).map(|(backup, _)| *backup);
-        related.min_by_key(|backup| self.distance(backup, anchor))
+        let backup = related.min_by_key(|backup| self.distance(backup, anchor))?;
+        Some(Choice { backup, warnings: Vec::from_iter(self.other_time_warning(backup, anchor)) })
+    }
+
+    fn other_time_warning(&self, chosen: &Backup, anchor: &Backup) -> Option<String> {
+        let how = match is_later(chosen, anchor) {
+            true => "a LATER one, which may have the damage that you want to undo",
+            false => "an earlier one",
+        };
+        (is_later(chosen, anchor) || chosen.order.saturating_add(ROUND_MS) < anchor.order).then(|| {
+            format!(
+                "{} has no whole backup beside {}, so it gets {how}: {}",
+                self.name,
+                anchor.short_id(),
+                describe(chosen)
+            )
+        })
     }
 
     /// The one to try if `failed` cannot be restored.
@@ -87,13 +103,11 @@ impl<'a> VolumeBackups<'_, 'a> {
 
     /// A later backup may have the damage from which the operator wants to return.
     fn distance(&self, backup: &'a Backup, anchor: &Backup) -> impl Ord + use<> {
-        let is_scheduled = anchor.reason().is_none_or(|reason| reason == BackupReason::Schedule);
-        let latest_order = anchor.order.saturating_add(if is_scheduled { ROUND_MS } else { 0 });
         (
             backup.id != anchor.id,
             self.inventory.is_damaged(backup),
             backup.order != anchor.order,
-            backup.order > latest_order,
+            is_later(backup, anchor),
             !self.is_proven(backup),
             backup.order.abs_diff(anchor.order),
         )
@@ -217,6 +231,11 @@ impl<'a> VolumeBackups<'_, 'a> {
             "{name} was more than twice as large in backup {id}; `swarmctl volume restore {name} --at {id}` restores that one"
         ))
     }
+}
+
+fn is_later(backup: &Backup, anchor: &Backup) -> bool {
+    let is_scheduled = anchor.reason().is_none_or(|reason| reason == BackupReason::Schedule);
+    backup.order > anchor.order.saturating_add(if is_scheduled { ROUND_MS } else { 0 })
 }
 
 fn maker(backup: &Backup, kinship: Kinship) -> String {

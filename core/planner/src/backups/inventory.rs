@@ -57,7 +57,7 @@ impl<'a> Inventory<'a> {
     }
 
     /// Newest first.
-    pub(super) fn line(&self) -> impl Iterator<Item = &'a Backup> {
+    pub fn line(&self) -> impl Iterator<Item = &'a Backup> {
         self.entries.iter().filter(|(_, kinship)| kinship.is_in_line()).map(|(backup, _)| *backup)
     }
 

@@ -110,7 +110,7 @@ fn choose<'a>(
     let own = anchors.iter().find(|anchor| anchor.volume(name).is_some());
     let anchor = own.or_else(|| anchors.iter().find(|anchor| has_stack(anchor)));
     match anchor.and_then(|anchor| backups.beside(anchor)) {
-        Some(backup) => Ok(Some(Choice { backup, warnings: Vec::new() })),
+        Some(choice) => Ok(Some(choice)),
         None => backups.latest(),
     }
 }

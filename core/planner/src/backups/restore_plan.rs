@@ -1,6 +1,6 @@
 //! Plans the restore of one volume, and has the parts that all plans share.
 
-use super::choice::Choice;
+use super::choice::{Choice, ROUND_MS};
 use super::inventory::{Inventory, describe};
 use super::protected::is_needed;
 use super::schedule::is_present;
@@ -10,7 +10,9 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use swarm_model::{BACKUPS_LEVEL, Backup, Node, NodeId, RequestId, RestorePhase, VolumeRestore};
+use swarm_model::{
+    BACKUPS_LEVEL, Backup, BackupSubject, Node, NodeId, RequestId, RestorePhase, Volume, VolumeRestore,
+};
 use swarm_state::{Refusal, State};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -137,6 +139,7 @@ fn left_newer_warning(
             && volume.has_data
             && is_present(state, volume.node)
             && is_needed(state, volume)
+            && !was_restored_beside(state, volume, backup)
     });
     let names = BTreeSet::from_iter(left.map(|volume| &volume.name).filter(|name| !is_restored(name)));
     let names = Vec::from_iter(names.into_iter().map(String::as_str));
@@ -148,6 +151,13 @@ fn left_newer_warning(
             backup.short_id()
         )
     })
+}
+
+/// As when all nodes are lost, and are replaced one after another.
+fn was_restored_beside(state: &State, volume: &Volume, backup: &Backup) -> bool {
+    let status = state.backup_status(&BackupSubject::Volume { name: volume.name.clone(), node: volume.node });
+    let last = status.and_then(|status| status.success).filter(|_| state.is_scheduling_paused());
+    last.is_some_and(|last| last.order == 0 && last.at_ms.abs_diff(backup.at_ms) <= ROUND_MS)
 }
 
 /// The node whose copy the operator means. `None` if the cluster has no such volume.

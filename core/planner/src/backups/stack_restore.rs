@@ -1,7 +1,7 @@
 //! Plans the restore of all volumes of a stack to one point in time.
 
 use super::DAY_MS;
-use super::choice::Choice;
+use super::choice::{Choice, ROUND_MS};
 use super::inventory::{Inventory, describe};
 use super::protected::{captures, is_needed};
 use super::restore_plan::{
@@ -48,7 +48,7 @@ pub fn plan_stack_restore(
         )));
     }
     let mut warnings = Vec::from_iter(left_out_warning(inventory, stack, &choices));
-    warnings.extend(spread_warning(&choices));
+    warnings.extend(spread_warning(&choices).filter(|_| anchor.is_none()));
     for ((name, _), choice) in &choices {
         warnings.extend(choice.warnings.iter().cloned().chain(backup_warnings(
             inventory,
@@ -85,8 +85,7 @@ fn targets<'a>(inventory: &Inventory<'a>, stack: &str, anchor: Option<&'a Backup
 
 fn beside<'a>(inventory: &Inventory<'a>, targets: &BTreeSet<Target<'a>>, anchor: &Backup) -> Choices<'a> {
     let choose = |(name, holder): Target<'a>| {
-        let backup = inventory.of_volume(name, holder).beside(anchor)?;
-        Some(((name, holder), Choice { backup, warnings: Vec::new() }))
+        Some(((name, holder), inventory.of_volume(name, holder).beside(anchor)?))
     };
     targets.iter().copied().filter_map(choose).collect()
 }
@@ -148,7 +147,7 @@ fn spread_warning(choices: &Choices<'_>) -> Option<String> {
     let key = |(_, choice): &(&Target<'_>, &Choice<'_>)| (choice.backup.at_ms, choice.backup.id.clone());
     let ((early, _), first) = choices.iter().min_by_key(key)?;
     let ((late, _), last) = choices.iter().max_by_key(key)?;
-    (first.backup.id != last.backup.id).then(|| {
+    (last.backup.at_ms - first.backup.at_ms > ROUND_MS).then(|| {
         format!(
             "the volumes were not captured at one moment: {early} is from backup {}, and {late} from {}",
             describe(first.backup),

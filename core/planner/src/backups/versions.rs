@@ -6,9 +6,10 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use swarm_model::{
-    Backup, DataVersion, NodeId, Release, ReleaseResult, SavedVolume, Service, SlotResult, StoredSpec, Task,
+    Backup, BackupReason, DataVersion, NodeId, Release, ReleaseResult, SavedVolume, Service, SlotResult,
+    StoredSpec, Task,
 };
-use swarm_services::TaskTemplate;
+use swarm_services::{TaskTemplate, is_same_container};
 use swarm_spec::image;
 use swarm_state::State;
 
@@ -118,14 +119,19 @@ pub(super) fn version_warnings(state: &State, backup: &Backup, name: &str) -> Ve
         )]);
     }
     let changed = saved.version.images.iter().filter_map(|(service, then)| other_image(state, service, then));
-    let mut differences = Vec::from_iter(changed);
-    differences.extend(undone_migrations(state, saved).filter(|_| differences.is_empty()));
     let advice = advice(state, saved);
-    differences.into_iter().map(|how| format!("backup {id} of {name} {how}; {advice}")).collect()
+    let of_images = changed.map(|how| format!("backup {id} of {name} {how}; {advice}"));
+    of_images.chain(migration_warning(state, backup, saved)).collect()
+}
+
+/// A paused rollout keeps the stable version.
+fn spec_in_effect(service: &Service) -> &StoredSpec {
+    let stable = service.stable_version().filter(|_| service.is_paused());
+    stable.and_then(|version| service.spec_of(version)).unwrap_or(&service.spec)
 }
 
 fn other_image(state: &State, service: &str, then: &str) -> Option<String> {
-    let now = image_of(&state.service_named(&service.parse().ok()?)?.spec);
+    let now = image_of(spec_in_effect(state.service_named(&service.parse().ok()?)?));
     let shown = |image| {
         if image::has_same_tag(then, &now) { with_short_digest(image) } else { image::without_digest(image) }
     };
@@ -137,15 +143,29 @@ fn with_short_digest(image: &str) -> &str {
     image.get(..image::without_digest(image).len() + "@sha256:".len() + 12).unwrap_or(image)
 }
 
-/// Migrations only lead forward.
-fn undone_migrations(state: &State, saved: &SavedVolume) -> Option<String> {
+/// Migrations only lead forward, and run again on restored data. The text is the same for all volumes of a restore point.
+fn migration_warning(state: &State, backup: &Backup, saved: &SavedVolume) -> Option<String> {
     let stack = saved.stack.as_deref()?;
-    let then = saved.version.release?;
-    let now = release_in_effect(state, stack).filter(|now| *now < then)?;
-    let mut services = state.services().filter(|service| service.stack.as_deref() == Some(stack));
-    let has_migrations = services.any(|service| state.is_migration(service));
-    has_migrations.then(|| {
-        format!("has the migrations of release {then}, but the stack was rolled back to release {now}")
+    let history = state.history(stack)?;
+    let then = history.release(saved.version.release?)?;
+    let has_changed = |service: &&Service| {
+        let before = then.services.get(&service.spec.name);
+        before.is_none_or(|before| !is_same_container(&before.spec, spec_in_effect(service)))
+    };
+    let services = state.services().filter(|service| service.stack.as_deref() == Some(stack));
+    let name = &services.filter(|service| state.is_migration(service)).find(has_changed)?.spec.name;
+    let number = then.number;
+    if release_in_effect(state, stack).is_some_and(|now| now < number) {
+        return Some(format!(
+            "the data is from release {number}, and may have migrations that {name} no longer knows"
+        ));
+    }
+    let is_suspect = history.is_open() || matches!(backup.reason(), Some(BackupReason::Release(_)));
+    is_suspect.then(|| {
+        format!(
+            "the data is from before the current migrations of {name}, which run on it again; if they did the damage, first run \
+             `swarmctl stack rollback --to {number} {stack}`"
+        )
     })
 }
 

@@ -190,6 +190,23 @@ fn volume_outside_the_point_gets_no_later_backup() {
     let point = cluster.back_up_all().remove(1);
     all.extend(cluster.back_up_all().into_iter().chain([point.clone()]));
     assert_eq!(cluster.plan_stack(&all, Some(&point.id)).restores[0].backup.id, all[0].id);
+    assert!(
+        matches!(&cluster.plan_stack(&all[2..], Some(&point.id)).warnings[..], [only] if only.contains("LATER"))
+    );
+    assert_eq!(cluster.plan_stack(&all, None).warnings, [""; 0]);
+}
+
+#[test]
+fn point_of_a_release_warns_that_its_migration_runs_again() {
+    let mut cluster = shop("h2");
+    let all = cluster.back_up_all();
+    cluster.commit(vec![deploy(1, hooked_web("web:2"))]);
+    cluster.note_point();
+    cluster.run_for(10_000);
+    assert!(
+        cluster.plan_stack(&all, None).warnings[0]
+            .contains("first run `swarmctl stack rollback --to 1 shop`")
+    );
 }
 
 #[test]

@@ -21,7 +21,7 @@ pub enum BackupChange {
         subjects: Vec<BackupSubject>,
         result: Result<BackupSuccess, String>,
     },
-    /// From the leader: these volumes need no more backups, and their mirrors are gone.
+    /// From the leader: these volumes need no more backups, and their mirrors are gone. A check that is forgotten is due at once.
     Forget(Vec<BackupSubject>),
     BeginRestore(Box<VolumeRestore>),
     /// From the leader. Rejected unless this is the restore's current attempt.
@@ -46,7 +46,7 @@ pub enum BackupChange {
         location: KeyText,
         damage: Option<RepositoryDamage>,
     },
-    /// The repository no longer has the backups of these orders.
+    /// The repository has lost some backups, among them those of these orders.
     NoteRemoval(Vec<u64>),
     /// Also for a release that has gone on without it, or has ended.
     NoteRestorePoint {
@@ -62,13 +62,13 @@ impl BackupChange {
             Self::SetRepository(_)
             | Self::SetPing(_)
             | Self::SetPaused(_)
-            | Self::Forget(_)
             | Self::BeginRestore(_)
             | Self::CancelRestore(_)
             | Self::ReplaceNode { .. } => false,
             Self::Note { subjects, result, .. } => {
                 subjects.contains(&BackupSubject::Check) || result.as_ref().is_ok_and(|last| last.is_unproven)
             }
+            Self::Forget(subjects) => subjects.contains(&BackupSubject::Check),
             Self::AdvanceRestore { step, .. } => *step == RestoreStep::NoteDownloaded,
             Self::BeginRestores(_)
             | Self::NoteSuccessors(_)

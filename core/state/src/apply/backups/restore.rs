@@ -8,7 +8,7 @@ use crate::apply::{Step, hook, node, ownership, role, slot, task};
 use crate::limits::{MAX_ACTIVE_RESTORES, MAX_RECORDED_RESTORES};
 use crate::{Event, Refusal, RestoreStep, State, VolumeConflict, size};
 use alloc::format;
-use alloc::string::ToString;
+use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{
@@ -102,7 +102,10 @@ pub fn advance(step: &mut Step<'_>, id: RequestId, attempt: u32, next: &RestoreS
             if *phase == RestorePhase::Installing && record.holder == Some(record.node) {
                 migrations::repeat(step, &record);
             }
-            give_up_group(step, &record);
+            if record.group.is_some() {
+                give_up_group(step, &record);
+                record.last_error = bounded(reason);
+            }
             record.phase = failed(step.state, &record, reason);
         }
         (RestoreStep::Install { .. } | RestoreStep::Finish, _) => {
@@ -120,13 +123,8 @@ fn give_up_group(step: &mut Step<'_>, culprit: &VolumeRestore) {
         |one: &VolumeRestore| matches!(one.phase, RestorePhase::Downloading | RestorePhase::Stopping);
     if members.iter().all(is_untouched) {
         for other in members.into_iter().filter(|other| other.id != culprit.id) {
-            put(
-                step,
-                VolumeRestore {
-                    phase: failed(step.state, &other, "the rest of the stack is not restored"),
-                    ..other
-                },
-            );
+            let phase = failed(step.state, &other, "the rest of the stack is not restored");
+            put(step, VolumeRestore { phase, last_error: String::new(), ..other });
         }
     }
 }

@@ -42,7 +42,7 @@ pub(super) async fn serve(
             }
             Comeback::Failed(text) => return Err(not_up(&text)),
         };
-        client.message(&v1::RestoreProgress { text, ..Default::default() }).await?;
+        client.message(&v1::RestoreProgress { text, is_complete: true, ..Default::default() }).await?;
         pause(call).await?;
     }
 }
@@ -59,12 +59,10 @@ async fn await_restores(call: BackupCall<'_>, ids: &[String], client: &StreamSen
         let kept = records.iter().flat_map(|record| record.kept.clone()).collect();
         let obstacle = call.ctx.replica.read(|state| obstacle(state, active?));
         let text = obstacle.or_else(|| active.map(stage)).unwrap_or_default();
-        let is_failed = |record: &&VolumeRestore| matches!(record.phase, RestorePhase::Failed(_));
-        let failed = records.iter().filter(is_failed).map(|record| record.id.to_string()).collect();
+        let failed = culprits(&records).map(|record| record.id.to_string()).collect();
         client.message(&v1::RestoreProgress { text, kept, failed, ..Default::default() }).await?;
         if active.is_none() {
-            let failed: Vec<String> =
-                records.iter().filter(|record| record.phase != RestorePhase::Complete).map(stage).collect();
+            let failed = Vec::from_iter(culprits(&records).map(stage));
             return if failed.is_empty() {
                 Ok(())
             } else {
@@ -73,6 +71,13 @@ async fn await_restores(call: BackupCall<'_>, ids: &[String], client: &StreamSen
         }
         pause(call).await?;
     }
+}
+
+/// The failed restores, without those that another member of their group has taken with it.
+fn culprits(records: &[VolumeRestore]) -> impl Iterator<Item = &VolumeRestore> {
+    let failed = records.iter().filter(|record| matches!(record.phase, RestorePhase::Failed(_)));
+    let has_culprit = failed.clone().any(|record| !record.last_error.is_empty());
+    failed.filter(move |record| record.group.is_none() || !has_culprit || !record.last_error.is_empty())
 }
 
 fn obstacle(state: &State, record: &VolumeRestore) -> Option<String> {

@@ -7,6 +7,7 @@ use crate::access::Authorized;
 use crate::rpc::ManagerContext;
 use crate::rpc::backup_status::restore_failure;
 use swarm_model::{Backup, short_backup_id};
+use swarm_planner::backups::RestoreError;
 use swarm_proto::v1;
 use swarm_restic::Listing;
 use swarm_state::BackupChange;
@@ -37,7 +38,7 @@ pub async fn remove_backups(
         }
         match listing.unreadable.iter().find(|full| full.starts_with(id)) {
             Some(full) => unreadable.push(full.clone()),
-            None => backups.push(find_removable(ctx, &listing, id)?),
+            None => backups.extend(find_removable(ctx, &listing, id, request.force)?),
         }
     }
     backups.sort_by_key(|backup| (backup.order, backup.id.clone()));
@@ -50,11 +51,28 @@ pub async fn remove_backups(
     Ok(v1::RemoveBackupsResponse { backups: backups.iter().map(Into::into).collect(), unreadable })
 }
 
-fn find_removable(ctx: &ManagerContext, listing: &Listing, id: &str) -> Result<Backup, Status> {
-    let backup = with_inventory(ctx, listing, |inventory| inventory.find(id, |_| true).cloned())
-        .map_err(restore_failure)?;
+/// `None` for a damaged backup that has expired since `doctor` named it.
+fn find_removable(
+    ctx: &ManagerContext,
+    listing: &Listing,
+    id: &str,
+    force: bool,
+) -> Result<Option<Backup>, Status> {
+    let short = short_backup_id(id);
+    let damage = ctx.replica.read(|state| state.backup_settings().verification.damage.clone());
+    let is_damaged = damage.is_some_and(|damage| damage.backups.contains(short));
+    let backup = match with_inventory(ctx, listing, |inventory| inventory.find(id, |_| true).cloned()) {
+        Err(RestoreError::NotFound(_)) if is_damaged => return Ok(None),
+        found => found.map_err(restore_failure)?,
+    };
     if ctx.replica.read(|state| state.active_restores().any(|restore| restore.backup.id == backup.id)) {
-        return Err(Status::failed_precondition(format!("backup {} is being restored", short_backup_id(id))));
+        return Err(Status::failed_precondition(format!("backup {short} is being restored")));
     }
-    Ok(backup)
+    let is_own = with_inventory(ctx, listing, |inventory| inventory.line().any(|own| own.id == backup.id));
+    if !is_own && !is_damaged && !force {
+        return Err(Status::failed_precondition(format!(
+            "backup {short} belongs to another cluster or server, so nothing was removed; to remove it anyway, pass `--force`"
+        )));
+    }
+    Ok(Some(backup))
 }

@@ -77,7 +77,8 @@ impl BackupCall<'_> {
         warnings: Vec<String>,
         listing: &Listing,
     ) {
-        plan.warnings.extend(warnings);
+        let mut seen = BTreeSet::new();
+        plan.warnings.extend(warnings.into_iter().filter(|warning| seen.insert(warning.clone())));
         let earlier = |inventory: &Inventory<'_>| {
             Vec::from_iter(restores.iter().map(|record| earlier_id(inventory, record)))
         };

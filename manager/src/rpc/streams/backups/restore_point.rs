@@ -2,6 +2,7 @@
 
 use super::runs::{Run, write};
 use crate::rpc::ManagerContext;
+use futures::FutureExt;
 use futures::future::{join_all, try_join};
 use std::time::Duration;
 use swarm_model::{BackupReason, RestorePoint, short_backup_id};
@@ -11,7 +12,7 @@ use swarm_state::BackupChange;
 use tokio::time::timeout;
 use tonic::Status;
 
-/// A deploy does not wait while restic retries a storage that is down.
+/// Nobody should wait while restic retries a storage that is down.
 const RESPONSE_DEADLINE: Duration = Duration::from_secs(15);
 
 #[derive(Default)]
@@ -55,14 +56,14 @@ async fn attempt(
     }
     let mut run = Run::begin(ctx, BackupReason::Release(release)).await?;
     run.release = Some((stack, release));
-    let made = async { Ok(run.make_point(captures).await) };
-    try_join(made, run.check_responds()).await.map(|(point, ())| point)
+    run.make_point(captures).await
 }
 
 impl Run<'_> {
-    /// One failure does not keep the others from being backed up.
-    pub(super) async fn make_point(&self, captures: &[Capture]) -> Point {
-        let results = join_all(captures.iter().map(|capture| self.back_up(capture))).await;
+    /// One failure does not keep the others from being backed up, unless it is that of the storage.
+    pub(super) async fn make_point(&self, captures: &[Capture]) -> Result<Point, Status> {
+        let backups = join_all(captures.iter().map(|capture| self.back_up(capture)));
+        let (results, ()) = try_join(backups.map(Ok), self.check_responds()).await?;
         let mut point = Point::default();
         for (capture, result) in captures.iter().zip(results) {
             match result {
@@ -70,7 +71,7 @@ impl Run<'_> {
                 Err(failure) => point.failures.push(failure_text(capture, failure.message())),
             }
         }
-        point
+        Ok(point)
     }
 
     async fn check_responds(&self) -> Result<(), Status> {

@@ -34,10 +34,10 @@ pub async fn back_up_stack(
     own.retain(|capture| ctx.replica.read(|state| capture.is_of_stack(state, &stack)));
     if own.is_empty() {
         return Err(Status::failed_precondition(format!(
-            "no volume of stack {stack:?} gets backups; put `x-backup: \"@hourly\"` at the top of its file, and deploy that"
+            "no volume of stack {stack:?} gets backups; keep its data in volumes, and deploy it with `x-backup: \"@hourly\"` at the top of its file"
         )));
     }
-    let mut point = run.make_point(&own).await;
+    let mut point = run.make_point(&own).await?;
     match call.back_up_state(false).await {
         Ok(stored) => point.backups.extend(stored),
         Err(failure) => point.failures.push(failure),

@@ -37,7 +37,13 @@ impl Run<'_> {
         let expired: Vec<Backup> = with_inventory(self.ctx, &listing, |inventory| {
             inventory.expired().into_iter().cloned().collect()
         });
-        Ok(self.restic.prune(&Vec::from_iter(&expired)).await?)
+        let pruned = self.restic.prune(&Vec::from_iter(&expired)).await;
+        if with_inventory(self.ctx, &listing, |inventory| {
+            expired.iter().any(|backup| inventory.is_damaged(backup))
+        }) {
+            write(self.ctx, BackupChange::NoteRemoval(Vec::new())).await?;
+        }
+        Ok(pruned?)
     }
 
     /// restic cannot know that a snapshot's file is gone.
@@ -58,7 +64,8 @@ impl Run<'_> {
         let Some(found) = self.restic.check(verification.next_share(), Verification::SHARES).await? else {
             return self.note_check(None).await;
         };
-        let known = verification.damage.unwrap_or_default();
+        let mut known = verification.damage.unwrap_or_default();
+        known.backups.extend(found.unreadable.iter().map(|id| short_backup_id(id).to_owned()));
         let was_repaired = known.redo_through.is_some_and(|order| order > 0);
         // The operator learns of it even if the rest fails.
         self.note_check(Some(RepositoryDamage {
