@@ -12,7 +12,7 @@ const HOST_VIEWS: [&str; 8] = ["/", "/etc", "/lib", "/tmp", "/usr", "/var", "/va
 const ENGINE_DIRECTORY: &str = "/var/lib/docker";
 /// Every server has its own version of these paths and of those below them, or can do without their files.
 const OF_EVERY_HOST: &str = "/bin /boot /etc/ca-certificates /etc/group /etc/hostname /etc/hosts /etc/machine-id /etc/os-release \
-                             /etc/passwd /etc/pki/ca-trust /etc/resolv.conf /etc/ssl/certs /lib /lib64 /sbin /tmp /usr/bin /usr/lib \
+                             /etc/passwd /etc/pki/ca-trust /etc/resolv.conf /etc/ssl/certs /lib /lib64 /sbin /usr/bin /usr/lib \
                              /usr/libexec /usr/local/bin/docker /usr/sbin /usr/share/ca-certificates /usr/share/zoneinfo /var/cache \
                              /var/lib/containerd /var/lib/dbus /var/log";
 
@@ -79,7 +79,9 @@ impl HostDirectory {
 
     /// True if a service would miss these files on a new server.
     pub fn needs_backup(&self) -> bool {
-        !is_scratch(&self.target) && !OF_EVERY_HOST.split(' ').any(|own| is_within(&self.path, own))
+        let is_of_every_host = OF_EVERY_HOST.split(' ').any(|own| is_within(&self.path, own));
+        // A directory below it may well have a project's data.
+        !is_scratch(&self.target) && !is_of_every_host && self.path != "/tmp"
     }
 
     /// True if some file may be in both.

@@ -281,7 +281,8 @@ mod slow {
             let cluster = view::text(&listed[0], "ClusterID").context("no cluster")?;
             let other = "a".repeat(25);
             for (at, owner) in (1..=26).map(|at| (at, &cluster)).chain([(1, &other)]) {
-                let tags = format!("swarmd,at={at},order={at},pause=0,contents=old:1::1:0");
+                let tags =
+                    format!("swarmd,at={at},order={at},pause=0,contents=old:1::1:0,epoch=0,reason=schedule");
                 repository.restic(host, &format!("backup --host {owner} --tag {tags} /etc/passwd"))?.ok()?;
             }
             let locks = format!("{}/locks", repository.location);

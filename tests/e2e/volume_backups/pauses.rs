@@ -72,7 +72,7 @@ mod alone {
                 || host.freeze().and_then(|()| await_state(host, "running")).and_then(|()| host.thaw());
             during_pause(host, outlast)?
                 .refused_naming(&[code::FAILED], &["pause of 2s", "max_pause", "XFS", "dumps"])?;
-            ensure!(backup_ids(host)?.len() == 1 && database_container(host)? == container);
+            ensure!(backup_ids(host)?.len() == 2 && database_container(host)? == container);
             Ok(())
         });
     }

@@ -20,6 +20,8 @@ pub struct ReplacementWish<'a> {
     pub new: NodeId,
     /// The beginnings of backups' IDs. The other volumes of their stacks get the backups that go with them.
     pub at: &'a [String],
+    /// The new node still has the data, so all volumes count as lost.
+    pub skips_data: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -38,7 +40,7 @@ pub struct Replacement {
 /// their own, so that a damaged one keeps no other from returning.
 pub fn plan_replacement(
     inventory: &Inventory<'_>,
-    ReplacementWish { old, new, at }: ReplacementWish<'_>,
+    ReplacementWish { old, new, at, skips_data }: ReplacementWish<'_>,
     random: &mut dyn FnMut() -> [u8; 16],
 ) -> Result<Replacement, RestoreError> {
     let state = inventory.state;
@@ -60,7 +62,8 @@ pub fn plan_replacement(
     }
     let mut by_task: BTreeMap<_, VolumeRestore> = BTreeMap::new();
     for (name, is_needed) in needs {
-        match choose(inventory, name, old, &anchors) {
+        let choice = if skips_data { Ok(None) } else { choose(inventory, name, old, &anchors) };
+        match choice {
             Ok(Some(Choice { backup, warnings })) => {
                 plan.warnings.extend(warnings.into_iter().chain(backup_warnings(inventory, backup, name)));
                 let empty = new_restore(Id::from_random(random()), backup, new, Some(old));

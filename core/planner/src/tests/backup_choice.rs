@@ -111,7 +111,7 @@ fn unreadable_snapshot_is_a_question_unless_the_latest_is_known() {
     assert!(cluster.default_of(&all, 1).is_ok());
     assert!(cluster.default_of(&[cluster.of_data(4)], 0).unwrap().1.contains("is missing"));
     cluster.lose(2);
-    let wish = ReplacementWish { old: id(2), new: id(3), at: &[] };
+    let wish = ReplacementWish { old: id(2), new: id(3), at: &[], skips_data: false };
     let plan = plan_replacement(&Inventory::new(&cluster.state, &[], 1), wish, &mut || [7; 16]).unwrap();
     assert_eq!((plan.lost.len(), plan.undecided.len()), (0, 1));
 }

@@ -82,7 +82,7 @@ impl Cluster {
     }
 
     fn replacement_of_h2(&self, all: &[Backup]) -> Result<Replacement, RestoreError> {
-        let wish = ReplacementWish { old: id(2), new: id(3), at: &[] };
+        let wish = ReplacementWish { old: id(2), new: id(3), at: &[], skips_data: false };
         plan_replacement(&Inventory::new(&self.state, all, 0), wish, &mut || [7; 16])
     }
 

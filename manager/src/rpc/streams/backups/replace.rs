@@ -34,7 +34,7 @@ pub(super) async fn serve(call: BackupCall<'_>, request: v1::ReplaceNode) -> Res
         !request.skips_data && ctx.replica.read(|state| state.volumes().any(|volume| volume.node == old));
     let listing =
         if has_data && super::repository(ctx).is_ok() { call.listing().await? } else { Listing::default() };
-    let wish = ReplacementWish { old, new, at: &request.at };
+    let wish = ReplacementWish { old, new, at: &request.at, skips_data: request.skips_data };
     let planned =
         with_inventory(ctx, &listing, |inventory| plan_replacement(inventory, wish, &mut random::bytes));
     let mut replacement = planned.map_err(restore_failure)?;
