@@ -5,7 +5,7 @@ use super::words::binary_size;
 use super::{Row, View};
 use serde::Serialize;
 use std::collections::BTreeMap;
-use swarm_model::{rfc3339, short_backup_id};
+use swarm_model::{rfc3339, rfc3339_seconds, short_backup_id};
 use swarm_proto::v1::{self, BackupHealth};
 
 /// One volume of a backup, or the cluster's state.
@@ -31,7 +31,7 @@ pub struct BackupRow {
     release: Option<u32>,
     /// By the name of each service that writes to the volume.
     images: BTreeMap<String, String>,
-    /// Its service was not up, or a migration was running.
+    /// True if the volume's service was not up during the backup, or a migration was running.
     unproven: bool,
     damaged: bool,
     #[serde(skip)]
@@ -51,7 +51,7 @@ impl BackupRow {
             id: short_id(backup).to_owned(),
             volume: volume.name.clone(),
             slot: volume.slot,
-            created_at: time(backup.at_ms),
+            created_at: rfc3339_seconds(backup.at_ms),
             size_bytes: volume.bytes,
             pause_ms: backup.pause_ms,
             cluster_id: backup.cluster.clone(),
@@ -161,11 +161,6 @@ fn reason(origin: &v1::BackupOrigin) -> String {
         v1::BackupReason::Manual => "manual".into(),
         v1::BackupReason::Release => format!("before release {}", origin.release),
     }
-}
-
-/// In whole seconds.
-fn time(at_ms: u64) -> String {
-    rfc3339(at_ms - at_ms % 1_000).replace(".000", "")
 }
 
 fn age(at_ms: u64, now_ms: u64) -> String {

@@ -247,7 +247,7 @@ pub use task_data::{AnonymousVolume, DataStatus, LocalBind, MissingData, VolumeN
 pub use task_start::{
     Headroom, HttpsSite, REGRESSION_CHECK_LABEL, Recheck, Serving, SiteFailure, StartStatus,
 };
-pub use time::rfc3339;
+pub use time::{rfc3339, rfc3339_seconds};
 pub use token_bucket::{TokenBucket, TokenRate};
 pub use volume::{Volume, volume_name};
 pub use volume_move::{MovePhase, OutdatedCopy, VolumeMove};

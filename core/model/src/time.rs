@@ -4,6 +4,11 @@ use alloc::format;
 use alloc::string::String;
 use time::UtcDateTime;
 
+/// As [`rfc3339`], without the milliseconds.
+pub fn rfc3339_seconds(epoch_ms: u64) -> String {
+    rfc3339(epoch_ms - epoch_ms % 1_000).replace(".000", "")
+}
+
 /// RFC 3339 in UTC, as in `2026-11-22T12:30:00.125Z`. Empty for 0, which means "never".
 pub fn rfc3339(epoch_ms: u64) -> String {
     if epoch_ms == 0 {

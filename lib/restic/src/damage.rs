@@ -5,7 +5,7 @@ use crate::process::Reader;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-/// Of each kind. The lowest IDs are kept, so that two checks keep the same ones.
+/// A check keeps this many findings of each kind. It keeps the lowest IDs, so that two checks agree.
 const MAX_FINDINGS: usize = 10_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

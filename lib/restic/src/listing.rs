@@ -21,7 +21,7 @@ pub struct Listing {
     pub unreadable: Vec<String>,
 }
 
-/// Notices what `restic snapshots` leaves out. It exits with 0 all the same.
+/// Detects the snapshots that `restic snapshots` leaves out, because it still exits with 0.
 #[derive(Default)]
 struct Omissions {
     is_partial: bool,

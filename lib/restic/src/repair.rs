@@ -72,7 +72,7 @@ impl Restic {
         self.run_repair(&["repair", "index"]).await
     }
 
-    /// Its index drops only packs that are missing or have no valid header.
+    /// restic before 0.17 drops a pack from the index only if it is missing or has no valid header.
     async fn repair_with_old_restic(&self, findings: &Findings) -> Result<(), ResticError> {
         let can_move = self.repository.is_directory();
         let changed = self.existing("packs", &findings.changed_packs).await?;

@@ -1,6 +1,6 @@
 //! Sums up the error output of one run, and decides when restic has retried for long enough.
 //!
-//! restic must not use up its own retries. Since 0.17 they take 15 minutes. And afterward it goes on as if the storage had responded: it
+//! restic must not use up its own retries. Since 0.17 they take 15 minutes. And afterward it continues as if the storage had responded: it
 //! prints an empty list, calls every pack missing, or drops packs from the index.
 
 use crate::error::ResticError;

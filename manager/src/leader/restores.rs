@@ -1,4 +1,4 @@
-//! The steps of a restore, for `data_driver`. The node downloads the files itself, and the leader only tells it when to go on.
+//! The steps of a restore, for `data_driver`. The node downloads the files itself, and the leader only tells it when to continue.
 
 use super::data_driver::{DataWork, Next, RECHECK, write};
 use crate::rpc::ManagerContext;

@@ -28,7 +28,7 @@ pub enum BackupReason {
     Release(u32),
 }
 
-/// What the repository had when a cluster was recovered. Empty if nobody has looked.
+/// Describes the repository at the time of a recovery. Empty if the recovery has not listed it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fork {
     /// As in [`Ancestor`].

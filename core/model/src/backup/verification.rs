@@ -1,5 +1,6 @@
 //! The results of checking the repository.
 
+use super::short_backup_id;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,10 @@ impl Verification {
     /// From 1.
     pub fn next_share(&self) -> u32 {
         self.shares_read % Self::SHARES + 1
+    }
+
+    pub fn is_damaged(&self, id: &str) -> bool {
+        self.damage.as_ref().is_some_and(|damage| damage.backups.contains(short_backup_id(id)))
     }
 
     pub fn is_default(&self) -> bool {

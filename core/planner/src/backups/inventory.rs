@@ -10,7 +10,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::{
     Ancestor, Backup, BackupOrigin, BackupReason, BackupStatus, BackupSubject, ClusterId, Epoch, Successors,
-    rfc3339,
+    rfc3339_seconds,
 };
 use swarm_state::State;
 
@@ -62,8 +62,7 @@ impl<'a> Inventory<'a> {
     }
 
     pub fn is_damaged(&self, backup: &Backup) -> bool {
-        let damage = self.state.backup_settings().verification.damage.as_ref();
-        damage.is_some_and(|damage| damage.backups.contains(backup.short_id()))
+        self.state.backup_settings().verification.is_damaged(&backup.id)
     }
 
     /// Those of `noted_orders` that the repository lacks.
@@ -111,8 +110,7 @@ pub(super) fn history_of(backup: &Backup) -> (ClusterId, Option<Epoch>) {
 
 /// As in `820446a0 of 2027-01-03T04:06:04Z`.
 pub(super) fn describe(backup: &Backup) -> String {
-    let time = rfc3339(backup.at_ms - backup.at_ms % 1_000).replace(".000", "");
-    format!("{} of {time}", backup.short_id())
+    format!("{} of {}", backup.short_id(), rfc3339_seconds(backup.at_ms))
 }
 
 pub(super) fn with_id<'b>(

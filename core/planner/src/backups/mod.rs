@@ -20,7 +20,7 @@ pub use callers::obstacle_to_stop;
 pub use inventory::{Inventory, Kinship, draft, next_order, noted_orders};
 pub use outcome::{Comeback, RestoreAction, after_failed_attempt, comeback, next_restore_action};
 pub use problems::{BackupStanding, backup_standings, may_ping};
-pub use protected::{Capture, captures, stacks_captured_apart, unprotected_volumes};
+pub use protected::{Capture, captures, stack_captures, stacks_captured_apart, unprotected_volumes};
 pub use release_point::{awaited_captures, has_release_begun, obstacle_to_restore_point};
 pub use replacement::{Replacement, ReplacementWish, plan_replacement};
 pub use restore_plan::{PlannedRestores, RestoreError, RestoreWish, plan_restore};

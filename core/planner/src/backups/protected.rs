@@ -40,7 +40,7 @@ impl Capture {
     }
 
     /// True if the stack owns one of the volumes, or mounts one.
-    pub fn is_of_stack(&self, state: &State, stack: &str) -> bool {
+    fn is_of_stack(&self, state: &State, stack: &str) -> bool {
         let user = |volume: &Volume| state.service_named(&volume.service)?.stack.as_deref();
         self.records(state).any(|volume| [volume.stack.as_deref(), user(volume)].contains(&Some(stack)))
     }
@@ -170,6 +170,13 @@ pub fn captures(state: &State) -> Vec<Capture> {
         }
     }
     by_place.into_values().flatten().collect()
+}
+
+/// The captures of the volumes that the stack owns or mounts.
+pub fn stack_captures(state: &State, stack: &str) -> Vec<Capture> {
+    let mut all = captures(state);
+    all.retain(|capture| capture.is_of_stack(state, stack));
+    all
 }
 
 /// The stacks whose volumes on one node are captured one after another, although each backup works.

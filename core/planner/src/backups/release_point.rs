@@ -1,6 +1,6 @@
 //! Decides whether a release waits for a restore point: if it may migrate backed-up data, or gives it to another image.
 
-use super::protected::{Capture, captures};
+use super::protected::{Capture, stack_captures};
 use super::schedule::obstacle_to_capture;
 use super::versions::{image_of, is_same_image, writers, writes};
 use alloc::vec::Vec;
@@ -18,8 +18,7 @@ pub fn awaited_captures(state: &State, stack: &str) -> Vec<Capture> {
     let open = state.history(stack).and_then(|history| history.running());
     let waiting = open.filter(|(_, run)| is_possible && run.restore_point.is_none() && !run.has_begun());
     let Some((release, run)) = waiting else { return Vec::new() };
-    let mut all = captures(state);
-    all.retain(|capture| capture.is_of_stack(state, stack));
+    let all = stack_captures(state, stack);
     let mut specs =
         state.stage(&run.stage).into_iter().flat_map(|stage| &stage.steps).filter_map(|step| step.spec());
     let is_risky = |spec: &StoredSpec| {

@@ -104,7 +104,7 @@ pub(super) fn check_possible(
     obstacle.map_or(Ok(()), |obstacle| Err(RestoreError::Rejected(obstacle)))
 }
 
-/// What is wrong with this backup itself, whoever has chosen it.
+/// These warnings also apply to a backup that the operator has named.
 pub(super) fn backup_warnings(inventory: &Inventory<'_>, backup: &Backup, name: &str) -> Vec<String> {
     let mut warnings = version_warnings(inventory.state, backup, name);
     if inventory.is_damaged(backup) {

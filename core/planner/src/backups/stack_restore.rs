@@ -3,7 +3,7 @@
 use super::DAY_MS;
 use super::choice::{Choice, ROUND_MS};
 use super::inventory::{Inventory, describe};
-use super::protected::{captures, is_needed};
+use super::protected::{is_needed, stack_captures};
 use super::restore_plan::{
     PlannedRestores, RestoreError, RestoreWish, backup_warnings, check_possible, choose_node, new_restore,
 };
@@ -67,8 +67,7 @@ fn saved_of<'b>(backup: &'b Backup, stack: &str) -> impl Iterator<Item = &'b Sav
 fn targets<'a>(inventory: &Inventory<'a>, stack: &str, anchor: Option<&'a Backup>) -> BTreeSet<Target<'a>> {
     let state = inventory.state;
     let is_deployed = state.services().any(|service| service.stack.as_deref() == Some(stack));
-    let mut protected = captures(state);
-    protected.retain(|capture| capture.is_of_stack(state, stack));
+    let protected = stack_captures(state, stack);
     let is_current = |name: &String| protected.iter().any(|capture| capture.volumes.contains(name));
     let saved = inventory.all().flat_map(|(backup, _)| saved_of(backup, stack));
     let wanted = saved.filter(|saved| !is_deployed || protected.is_empty() || is_current(&saved.name));

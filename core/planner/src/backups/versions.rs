@@ -109,7 +109,7 @@ fn releases<'s>(state: &'s State, stack: &str) -> impl DoubleEndedIterator<Item 
     state.history(stack).into_iter().flat_map(|history| &history.releases).map(AsRef::as_ref)
 }
 
-/// What an operator should know before the services open this data.
+/// Warns if the current services may reject this data, or migrate it again.
 pub(super) fn version_warnings(state: &State, backup: &Backup, name: &str) -> Vec<String> {
     let Some(saved) = backup.volume(name) else { return Vec::new() };
     let id = backup.short_id();

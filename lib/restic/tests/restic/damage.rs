@@ -187,7 +187,7 @@ mod slow {
     }
 
     #[tokio::test]
-    async fn data_that_is_gone_for_good_blocks_pruning_until_its_backups_are_forgotten() {
+    async fn lost_data_blocks_pruning_until_its_backups_are_forgotten() {
         let fixture = Fixture::in_directory();
         let node = fixture.node("node");
         fixture.save(&node).await;

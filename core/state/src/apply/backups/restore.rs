@@ -116,7 +116,7 @@ pub fn advance(step: &mut Step<'_>, id: RequestId, attempt: u32, next: &RestoreS
     Ok(())
 }
 
-/// Half a stack from a backup is worse than none. Once a volume has been replaced, the other members go on.
+/// Half a stack from a backup is worse than none. Once a volume has been replaced, the other members continue.
 fn give_up_group(step: &mut Step<'_>, culprit: &VolumeRestore) {
     let members: Vec<VolumeRestore> = step.state.restore_group(culprit).cloned().collect();
     let is_untouched =

@@ -12,7 +12,9 @@ use crate::rpc::streams::volumes::find_node;
 use std::collections::BTreeSet;
 use swarm_identity::random;
 use swarm_model::{BackupReason, VolumeRestore};
-use swarm_planner::backups::{PlannedRestores, StackWish, captures, plan_stack_restore, unprotected_volumes};
+use swarm_planner::backups::{
+    PlannedRestores, StackWish, plan_stack_restore, stack_captures, unprotected_volumes,
+};
 use swarm_proto::v1;
 use swarm_restic::Listing;
 use swarm_state::{BackupChange, State};
@@ -30,8 +32,7 @@ pub async fn back_up_stack(
         return Err(not_found(&stack));
     }
     let run = Run::begin(ctx, BackupReason::Manual).await?;
-    let mut own = ctx.replica.read(captures);
-    own.retain(|capture| ctx.replica.read(|state| capture.is_of_stack(state, &stack)));
+    let own = ctx.replica.read(|state| stack_captures(state, &stack));
     if own.is_empty() {
         return Err(Status::failed_precondition(format!(
             "no volume of stack {stack:?} gets backups; keep its data in volumes, and deploy it with `x-backup: \"@hourly\"` at the top of its file"

@@ -29,7 +29,7 @@ mod slow {
     use super::*;
 
     #[test]
-    fn standby_takes_over_after_a_power_cut_and_the_old_primary_never_serves_again() {
+    fn standby_takes_over_and_the_old_primary_never_serves_again() {
         scenario(Setup::named(&HOSTS).never_retried(), |w| {
             let mut shop = Shop::deploy(w)?;
             shop.edit(WITNESS);

@@ -73,7 +73,7 @@ pub struct Shop<'w> {
     project: PathBuf,
     /// Each edit is a YAML document that overrides the earlier ones.
     pub stack_file: String,
-    /// What the pages say, and what the reader types instead.
+    /// Each pair has a text of the pages, and the text that the reader types instead.
     pub substitutions: Vec<(&'static str, &'static str)>,
     /// The lines of the pages that did not appear.
     missing: Vec<String>,
