@@ -39,10 +39,11 @@ impl State {
         records.filter(move |record| group.is_some() && record.group == group)
     }
 
-    /// True if it, or another member of its group, may have replaced a volume.
+    /// True if this active restore, or another member of its group, may have replaced a volume. A group that has replaced none fails as
+    /// a whole, so a member that has failed by itself counts.
     pub fn may_have_installed(&self, record: &VolumeRestore) -> bool {
         let is_past_stop =
-            |one: &VolumeRestore| matches!(one.phase, RestorePhase::Installing | RestorePhase::Complete);
+            |one: &VolumeRestore| !matches!(one.phase, RestorePhase::Downloading | RestorePhase::Stopping);
         is_past_stop(record) || self.restore_group(record).any(is_past_stop)
     }
 

@@ -6,7 +6,7 @@ use super::{migrations, of_volume, unattempted};
 use crate::apply::volume_move::{bounded, move_record, records_on, unmark_outdated};
 use crate::apply::{Step, hook, node, ownership, role, slot, task};
 use crate::limits::{MAX_ACTIVE_RESTORES, MAX_RECORDED_RESTORES};
-use crate::{Event, Refusal, RestoreStep, State, VolumeConflict, size};
+use crate::{Event, Refusal, RestoreStep, VolumeConflict, size};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -102,11 +102,14 @@ pub fn advance(step: &mut Step<'_>, id: RequestId, attempt: u32, next: &RestoreS
             if *phase == RestorePhase::Installing && record.holder == Some(record.node) {
                 migrations::repeat(step, &record);
             }
-            if record.group.is_some() {
+            let may_have_installed = step.state.may_have_installed(&record);
+            if !may_have_installed {
                 give_up_group(step, &record);
+            }
+            if record.group.is_some() {
                 record.last_error = bounded(reason);
             }
-            record.phase = failed(step.state, &record, reason);
+            record.phase = failed(reason, may_have_installed);
         }
         (RestoreStep::Install { .. } | RestoreStep::Finish, _) => {
             return Err(VolumeConflict::RestoreEnded.into());
@@ -116,16 +119,12 @@ pub fn advance(step: &mut Step<'_>, id: RequestId, attempt: u32, next: &RestoreS
     Ok(())
 }
 
-/// Half a stack from a backup is worse than none. Once a volume has been replaced, the other members continue.
+/// Half a stack from a backup is worse than none. Call this only if no volume has been replaced.
 fn give_up_group(step: &mut Step<'_>, culprit: &VolumeRestore) {
     let members: Vec<VolumeRestore> = step.state.restore_group(culprit).cloned().collect();
-    let is_untouched =
-        |one: &VolumeRestore| matches!(one.phase, RestorePhase::Downloading | RestorePhase::Stopping);
-    if members.iter().all(is_untouched) {
-        for other in members.into_iter().filter(|other| other.id != culprit.id) {
-            let phase = failed(step.state, &other, "the rest of the stack is not restored");
-            put(step, VolumeRestore { phase, last_error: String::new(), ..other });
-        }
+    for other in members.into_iter().filter(|other| other.id != culprit.id) {
+        let phase = failed("the rest of the stack is not restored", false);
+        put(step, VolumeRestore { phase, last_error: String::new(), ..other });
     }
 }
 
@@ -136,16 +135,14 @@ pub fn cancel(step: &mut Step<'_>, id: RequestId) -> Result<(), Refusal> {
 
 /// A recovered state may be old. Repeating a restore that has completed since would replace newer data.
 pub fn fail_after_recovery(step: &mut Step<'_>) {
-    for record in step.state.active_restores().cloned().collect::<Vec<_>>() {
-        put(
-            step,
-            VolumeRestore { phase: failed(step.state, &record, "the cluster was recovered"), ..record },
-        );
+    let outcome = |record: &VolumeRestore| (record.clone(), step.state.may_have_installed(record));
+    for (record, may_have_installed) in Vec::from_iter(step.state.active_restores().map(outcome)) {
+        put(step, VolumeRestore { phase: failed("the cluster was recovered", may_have_installed), ..record });
     }
 }
 
-fn failed(state: &State, record: &VolumeRestore, reason: &str) -> RestorePhase {
-    let outcome = match state.may_have_installed(record) {
+fn failed(reason: &str, may_have_installed: bool) -> RestorePhase {
+    let outcome = match may_have_installed {
         true => "some volumes may have been replaced already",
         false => "no volume was changed",
     };
