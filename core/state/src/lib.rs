@@ -87,7 +87,7 @@ pub use name_conflicts::{ConflictCause, Hostname, NameChange, NameConflict, Name
 pub use pool::routes_to_avoid;
 pub use query::address_usage::AddressUsage;
 pub use query::images::ImageUsage;
-pub use query::migrations::{MigrationMark, Migrations};
+pub use query::migrations::{MigrationActivity, MigrationMark, Migrations};
 pub use query::services::endpoints_of_task;
 pub use query::sites::{CertificateSource, Site};
 pub use refusal::{EndpointRef, Refusal, RefusalKind};

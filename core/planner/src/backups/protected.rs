@@ -51,7 +51,7 @@ impl Capture {
 
     /// True if a copy that began at `before` may hold half a migration.
     pub fn is_overtaken(&self, state: &State, before: MigrationMark) -> bool {
-        !before.is_running && self.migration_mark(state) != before
+        !before.activity.may_write() && self.migration_mark(state) != before
     }
 
     fn statuses<'s>(&self, state: &'s State) -> impl Iterator<Item = &'s BackupStatus> + use<'s> {
@@ -80,7 +80,7 @@ impl Capture {
         let first = |name: &String| {
             self.records(state).filter(|volume| volume.name == *name).min_by_key(|volume| volume.slot)
         };
-        let is_migrating = self.migration_mark(state).is_running;
+        let is_migrating = self.migration_mark(state).activity.may_write();
         let mut all = Vec::from_iter(self.volumes.iter().filter_map(first).map(saved));
         for saved in &mut all {
             saved.version = data_version(state, self.node, saved, now_ms);

@@ -14,7 +14,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use swarm_model::{BackupStatus, BackupSubject, NodeId, RESTORE_POINTS_LEVEL, Service};
-use swarm_state::State;
+use swarm_state::{MigrationActivity, State};
 
 /// How long a backup waits for a deploy to end, so that it holds neither a database that is being initialized nor half a release.
 pub(super) const SETTLE_MS: u64 = 5 * MINUTE_MS;
@@ -105,7 +105,7 @@ pub(super) fn obstacle_to_capture(state: &State, capture: &Capture) -> Option<&'
         Some("it is being moved or restored")
     } else if jobs.any(|task| !task.status.state.is_final()) {
         Some("a job is writing to it")
-    } else if capture.migration_mark(state).is_running {
+    } else if capture.migration_mark(state).activity == MigrationActivity::Running {
         Some("a migration is running")
     } else {
         None
@@ -141,7 +141,7 @@ fn is_volume_due(state: &State, capture: &Capture, name: &str, now_ms: u64) -> b
     let delay_ms = if is_being_released(state, capture) { SETTLE_MS } else { 0 };
     let next_ms = |after_ms| capture.next_due_ms(after_ms).saturating_add(delay_ms);
     match status.success.filter(|_| status.failure.is_none()) {
-        Some(last) if last.is_unproven && delay_ms == 0 && capture.is_proven(state, name, now_ms) => true,
+        Some(last) if last.is_unproven && delay_ms == 0 && is_provable(state, capture, name, now_ms) => true,
         Some(_) => may_be_damaged(state, status) || is_due(Some(status), now_ms, next_ms),
         None if status.failure.is_some() => is_due(Some(status), now_ms, next_ms),
         // The volume was restored, or the repository is new.
@@ -149,6 +149,12 @@ fn is_volume_due(state: &State, capture: &Capture, name: &str, now_ms: u64) -> b
             now_ms.abs_diff(status.since_ms) >= SETTLE_MS || !is_starting(state, capture.node, name, now_ms)
         }
     }
+}
+
+/// True if a backup that begins now will be proven.
+fn is_provable(state: &State, capture: &Capture, name: &str, now_ms: u64) -> bool {
+    capture.migration_mark(state).activity == MigrationActivity::Idle
+        && capture.is_proven(state, name, now_ms)
 }
 
 /// Canaries that wait for an operator may wait for days.

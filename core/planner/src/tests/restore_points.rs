@@ -1,7 +1,7 @@
 //! A stack's volumes are backed up and restored together, and a release that may harm them waits for a restore point. The service `db`
 //! has the volume `data`, and `web` has `uploads`.
 
-use super::backend_waits::{create, deploy};
+use super::backend_waits::{after, create, deploy};
 use super::backups::{HOUR_MS, location, wish};
 use super::hooks::MINUTE_MS;
 use super::*;
@@ -89,6 +89,11 @@ impl Cluster {
         self.accept(BackupChange::NoteRestorePoint { stack: "shop".into(), release, point });
     }
 
+    fn all_failed_with(&self, restores: &[VolumeRestore], text: &str) -> bool {
+        let mut phases = restores.iter().map(|record| &self.state.restore(&record.id).unwrap().phase);
+        phases.all(|phase| matches!(phase, RestorePhase::Failed(error) if error.contains(text)))
+    }
+
     fn action_of(&self, record: &VolumeRestore) -> RestoreAction {
         next_restore_action(&self.state, self.state.restore(&record.id).unwrap(), self.now_ms)
     }
@@ -156,11 +161,16 @@ fn stack_stops_only_when_all_downloads_are_verified() {
     let step = after_failed_attempt(&cluster.state, second, "its node restarts".into(), true);
     cluster.advance_restore(second, step);
     assert_eq!(cluster.state.restore(&second.id).unwrap().phase, RestorePhase::Stopping);
+    for member in [first, second] {
+        cluster.advance_restore(member, RestoreStep::Fail("it was canceled".into()));
+    }
+    assert!(cluster.all_failed_with(&restores, "some volumes may have been replaced"));
 
     cluster.state = state;
     cluster.advance_restore(second, RestoreStep::Fail("damaged".into()));
     cluster.run_for(MINUTE_MS);
-    assert_eq!((cluster.state.active_restores().count(), cluster.started()), (0, 2));
+    assert!(cluster.all_failed_with(&restores, "no volume was changed"));
+    assert_eq!(cluster.started(), 2);
 }
 
 #[test]
@@ -279,6 +289,33 @@ fn no_backup_holds_half_a_migration_and_the_failure_names_the_point() {
     assert!(is_overtaken(&cluster) && cluster.is_data_due_in(2 * HOUR_MS));
     let result = &cluster.state.history("shop").unwrap().releases.last().unwrap().result;
     assert!(matches!(result, Some(ReleaseResult::Failed(error)) if error.contains("820446a0")), "{result:?}");
+}
+
+#[test]
+fn retry_of_a_migration_holds_no_backup_but_makes_it_unproven() {
+    let mut cluster = shop("h2");
+    let mut job = with_data("migrate", "uploads", "web:1", "h2", &[]);
+    job.mode = ServiceMode::ReplicatedJob { concurrent: 1, completions: 1 };
+    let mut dependent = after("migrate", Until::Finished, deploy(2, db("db:15")));
+    dependent.depends_on.clone_from(&dependent.step.after);
+    cluster.commit(vec![create(3, job), dependent]);
+    cluster.note_point();
+    cluster.run_for(10_000);
+    let task = cluster.live(3)[0].id;
+    let capture = captures(&cluster.state).remove(0);
+    let fail =
+        |status| TaskStatus { state: TaskState::Starting, container: String::new(), failures: 1, ..status };
+    cluster.report_status(task, fail);
+    let between_attempts = capture.migration_mark(&cluster.state);
+    assert!(!cluster.back_up_all()[0].volumes[0].version.is_unproven);
+    cluster.report(task, TaskState::Running);
+    assert!(capture.is_overtaken(&cluster.state, between_attempts) && cluster.is_data_due_in(2 * HOUR_MS));
+    assert!(cluster.back_up_all()[0].volumes[0].version.is_unproven);
+    cluster.report_status(task, fail);
+    assert!(!capture.is_overtaken(&cluster.state, between_attempts) && !cluster.is_data_due_in(0));
+    cluster.report(task, TaskState::Complete);
+    cluster.run_for(MINUTE_MS);
+    assert!(capture.is_overtaken(&cluster.state, between_attempts) && cluster.is_data_due_in(0));
 }
 
 #[test]

@@ -17,13 +17,38 @@ pub struct Migrations<'s> {
 /// Tells whether a stack's data was migrated between two points in time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MigrationMark {
-    pub is_running: bool,
-    /// Rises with each migration.
+    pub activity: MigrationActivity,
+    /// Rises with each migration, but not with each retry.
     latest: Revision,
 }
 
+/// That of several migrations is the greatest. A job that has failed may be retried forever, so nothing should wait for its retries.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MigrationActivity {
+    #[default]
+    Idle,
+    AwaitsRetry,
+    Retrying,
+    Running,
+}
+
+impl MigrationActivity {
+    fn of_job(task: &Task) -> Self {
+        match (task.status.has_running_container(), task.status.failures) {
+            (true, 0) => Self::Running,
+            (true, _) => Self::Retrying,
+            (false, 1..) if task.is_live() => Self::AwaitsRetry,
+            (false, _) => Self::Idle,
+        }
+    }
+
+    pub fn may_write(self) -> bool {
+        self >= Self::Retrying
+    }
+}
+
 impl State {
-    /// A task on a lost node does not count as running, and nor does a job that has failed. Either may stay so forever.
+    /// A task on a lost node counts as idle, because the node may never return.
     pub fn migration_mark(&self, stack: &str) -> MigrationMark {
         let may_run = |task: &Task| {
             self.node(&task.node)
@@ -32,13 +57,19 @@ impl State {
         let mut mark = MigrationMark::default();
         for service in self.services().filter(|service| service.stack.as_deref() == Some(stack)) {
             if let Some(hook) = &service.gates.hook {
-                mark.is_running |= hook.state == HookState::Running || self.step_tasks(service).any(may_run);
+                if hook.state == HookState::Running || self.step_tasks(service).any(may_run) {
+                    mark.activity = MigrationActivity::Running;
+                }
                 mark.latest = mark.latest.max(hook.started);
             }
             if service.spec.mode.is_job() && self.is_migration(service) {
-                for task in self.tasks_of(&service.id).filter(|task| task.status.failures == 0) {
-                    mark.is_running |= task.status.has_running_container() && may_run(task);
-                    mark.latest = mark.latest.max(task.revision);
+                for task in self.tasks_of(&service.id) {
+                    if may_run(task) {
+                        mark.activity = mark.activity.max(MigrationActivity::of_job(task));
+                    }
+                    if task.status.failures == 0 || !task.is_live() {
+                        mark.latest = mark.latest.max(task.revision);
+                    }
                 }
             }
         }
