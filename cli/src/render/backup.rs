@@ -108,7 +108,7 @@ pub struct BackupState {
     verified_at: String,
     /// That check has found some of the backups damaged.
     damaged: bool,
-    /// As in `3 hours ago`.
+    /// A date in UTC. A second age would be mistaken for that of the backup.
     #[serde(skip)]
     pub verified_text: String,
     /// As in `12 minutes ago`.
@@ -135,7 +135,7 @@ impl BackupState {
         let verified_text = match standing.verified_ms {
             _ if standing.last_ms.is_none() => "-".to_owned(),
             _ if standing.is_damaged => "DAMAGED".to_owned(),
-            Some(at_ms) => age(at_ms, now_ms),
+            Some(at_ms) => rfc3339(at_ms).split('T').take(1).collect(),
             None => "not yet".to_owned(),
         };
         Self {
@@ -226,4 +226,22 @@ pub fn restore_plan(plan: &v1::RestorePlan, now_ms: u64) -> String {
             .map(|name| format!("leave the tasks of {name} waiting until you choose its backup")),
     );
     lines.iter().fold("Plan:\n".to_owned(), |text, line| text + "  " + line + "\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backup_has_an_age_and_its_check_has_a_date() {
+        let now_ms = 1_795_350_600_000;
+        let standing = v1::BackupStanding {
+            health: BackupHealth::Current.into(),
+            last_ms: Some(now_ms - 5_000),
+            verified_ms: Some(now_ms),
+            ..Default::default()
+        };
+        let state = BackupState::new(Some(&standing), now_ms);
+        assert_eq!([state.text, state.verified_text], ["5 seconds ago", "2026-11-22"]);
+    }
 }
