@@ -93,16 +93,37 @@ impl From<v1::BackupOrigin> for model::BackupOrigin {
 impl From<&model::SavedVolume> for v1::SavedVolume {
     fn from(volume: &model::SavedVolume) -> Self {
         let model::SavedVolume { name, slot, stack, entries, bytes, hole_bytes, version } = volume.clone();
-        let DataVersion { release, images, is_unproven } = version;
+        let DataVersion { release, images, is_unproven, follows_failed_migration } = version;
         let stack = stack.as_deref().unwrap_or_default().to_owned();
-        Self { name, slot, stack, entries, bytes, hole_bytes, release, images, is_unproven }
+        Self {
+            name,
+            slot,
+            stack,
+            entries,
+            bytes,
+            hole_bytes,
+            release,
+            images,
+            is_unproven,
+            follows_failed_migration,
+        }
     }
 }
 
 impl From<v1::SavedVolume> for model::SavedVolume {
     fn from(volume: v1::SavedVolume) -> Self {
-        let v1::SavedVolume { name, slot, stack, entries, bytes, hole_bytes, release, images, is_unproven } =
-            volume;
+        let v1::SavedVolume {
+            name,
+            slot,
+            stack,
+            entries,
+            bytes,
+            hole_bytes,
+            release,
+            images,
+            is_unproven,
+            follows_failed_migration,
+        } = volume;
         let stack = (!stack.is_empty()).then(|| stack.into());
         Self {
             name,
@@ -111,7 +132,7 @@ impl From<v1::SavedVolume> for model::SavedVolume {
             entries,
             bytes,
             hole_bytes,
-            version: DataVersion { release, images, is_unproven },
+            version: DataVersion { release, images, is_unproven, follows_failed_migration },
         }
     }
 }

@@ -43,6 +43,7 @@ fn of_volume(
     // restic splits tags at commas.
     tags.extend(images.filter(|tag| tag.chars().all(|c| c.is_ascii_graphic() && c != ',')));
     tags.extend(version.is_unproven.then(|| format!("unproven={name}")));
+    tags.extend(version.follows_failed_migration.then(|| format!("failed-migration={name}")));
     tags
 }
 
@@ -108,6 +109,7 @@ impl Snapshot {
             release: self.number(&format!("release={name}:")),
             images: images.map(|(service, image)| (service.to_owned(), image.to_owned())).collect(),
             is_unproven: self.values("unproven=").any(|other| other == name),
+            follows_failed_migration: self.values("failed-migration=").any(|other| other == name),
         }
     }
 
@@ -164,18 +166,21 @@ mod tests {
             "release=shop_data:8",
             "image=shop_data:shop_db:host:5000/db:17",
             "unproven=shop_data",
+            "failed-migration=shop_data",
             "epoch=12",
             "reason=release:9",
             "after=0:3",
         ];
-        let tags = [OF_LEVEL_12, more].concat();
+        let tags = [&OF_LEVEL_12[..], &more].concat();
         let list = serde_json::json!([{"id": "1", "hostname": "a".repeat(25), "tags": tags}]);
         let [backup] = parse_snapshots(&list.to_string()).unwrap().try_into().unwrap();
         let ancestors = vec![Ancestor { epoch: Epoch::default(), last_order: 3 }];
         let origin = BackupOrigin { epoch: Epoch::from_u64(12), ancestors, reason: BackupReason::Release(9) };
         let images = [("shop_db".to_owned(), "host:5000/db:17".to_owned())].into();
         assert_eq!(backup.origin, Some(origin));
-        assert_eq!(backup.volumes[0].version, DataVersion { release: Some(8), images, is_unproven: true });
+        let version =
+            DataVersion { release: Some(8), images, is_unproven: true, follows_failed_migration: true };
+        assert_eq!(backup.volumes[0].version, version);
         assert_eq!(of(&backup), tags);
     }
 }

@@ -1750,6 +1750,9 @@ pub struct SavedVolume {
     /// no such service was up, or a migration was running
     #[prost(bool, tag = "9")]
     pub is_unproven: bool,
+    /// the data may have a part of that migration
+    #[prost(bool, tag = "10")]
+    pub follows_failed_migration: bool,
 }
 /// How the backups of a volume, or of the cluster's state, stand.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

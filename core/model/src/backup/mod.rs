@@ -111,6 +111,8 @@ pub struct DataVersion {
     pub images: BTreeMap<String, String>,
     /// True if none of those services was up on this data, or a migration was running.
     pub is_unproven: bool,
+    /// True if the stack's last migration had failed on this data. The backup has the writes since then, so it can be the default.
+    pub follows_failed_migration: bool,
 }
 
 /// As restic shows it.

@@ -85,14 +85,25 @@ impl Capture {
         for saved in &mut all {
             saved.version = data_version(state, self.node, saved, now_ms);
             saved.version.is_unproven = is_migrating || !self.is_proven(state, &saved.name, now_ms);
+            saved.version.follows_failed_migration = self.follows_failed_migration(state, &saved.name);
         }
         all
     }
 
+    pub(super) fn status<'s>(&self, state: &'s State, name: &str) -> Option<&'s BackupStatus> {
+        state.backup_status(&BackupSubject::Volume { name: name.into(), node: self.node })
+    }
+
+    /// A restore begins a new status, so a failure on the former data does not count.
+    fn follows_failed_migration(&self, state: &State, name: &str) -> bool {
+        let known = self.stack.as_deref().zip(self.status(state, name));
+        known.is_some_and(|(stack, status)| state.has_failed_migration(stack, status.since_ms))
+    }
+
     /// Data that no server has tried since its last backup, as on a drained node, is as good as it was then.
     pub(super) fn is_proven(&self, state: &State, name: &str, now_ms: u64) -> bool {
-        let status = state.backup_status(&BackupSubject::Volume { name: name.into(), node: self.node });
-        let was_proven = status.and_then(|status| status.success).map(|last| !last.is_unproven);
+        let was_proven =
+            self.status(state, name).and_then(|status| status.success).map(|last| !last.is_unproven);
         match uptake(state, self.node, name, now_ms) {
             Some(Uptake::Up) => true,
             Some(Uptake::Failing) => false,

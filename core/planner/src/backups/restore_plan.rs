@@ -4,7 +4,7 @@ use super::choice::{Choice, ROUND_MS};
 use super::inventory::{Inventory, describe};
 use super::protected::is_needed;
 use super::schedule::is_present;
-use super::versions::version_warnings;
+use super::versions::{failed_migration_warning, version_warnings};
 use crate::obstacle::{mismatch, unavailability};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -107,6 +107,7 @@ pub(super) fn check_possible(
 /// These warnings also apply to a backup that the operator has named.
 pub(super) fn backup_warnings(inventory: &Inventory<'_>, backup: &Backup, name: &str) -> Vec<String> {
     let mut warnings = version_warnings(inventory.state, backup, name);
+    warnings.extend(failed_migration_warning(inventory, backup, name));
     if inventory.is_damaged(backup) {
         warnings.push(format!("backup {} is damaged, so its restore will probably fail", backup.short_id()));
     }

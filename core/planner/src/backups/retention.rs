@@ -51,7 +51,7 @@ impl<'a> Inventory<'a> {
         recent.into_iter()
     }
 
-    fn is_working(&self, backup: &Backup, name: &str) -> bool {
+    pub(super) fn is_working(&self, backup: &Backup, name: &str) -> bool {
         !self.is_damaged(backup) && backup.volume(name).is_none_or(|saved| !saved.version.is_unproven)
     }
 }

@@ -133,8 +133,7 @@ fn is_capture_due(state: &State, capture: &Capture, now_ms: u64) -> bool {
 }
 
 fn is_volume_due(state: &State, capture: &Capture, name: &str, now_ms: u64) -> bool {
-    let status = state.backup_status(&BackupSubject::Volume { name: name.into(), node: capture.node });
-    let Some(status) = status else {
+    let Some(status) = capture.status(state, name) else {
         return !capture.is_deploying || now_ms.abs_diff(capture.updated_ms) >= SETTLE_MS;
     };
     // Many programs migrate their data when they start.

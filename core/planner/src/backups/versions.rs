@@ -1,6 +1,7 @@
 //! Says which programs have a volume's data open, and warns if a restore gives it to others.
 
 use super::MINUTE_MS;
+use super::inventory::{Inventory, describe};
 use crate::counts::{count_wanted, finished_slots};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -85,7 +86,7 @@ fn tasks_on<'s>(state: &'s State, service: &'s Service, node: NodeId) -> impl It
     state.tasks_of(&service.id).filter(move |task| task.node == node && task.wanted)
 }
 
-/// Leaves `is_unproven` to the caller.
+/// Leaves the flags to the caller.
 pub(super) fn data_version(state: &State, node: NodeId, saved: &SavedVolume, now_ms: u64) -> DataVersion {
     let mut version = DataVersion::default();
     for service in writers(state, node, &saved.name) {
@@ -122,6 +123,28 @@ pub(super) fn version_warnings(state: &State, backup: &Backup, name: &str) -> Ve
     let advice = advice(state, saved);
     let of_images = changed.map(|how| format!("backup {id} of {name} {how}; {advice}"));
     of_images.chain(migration_warning(state, backup, saved)).collect()
+}
+
+/// The text is the same for all volumes of a backup.
+pub(super) fn failed_migration_warning(
+    inventory: &Inventory<'_>,
+    backup: &Backup,
+    name: &str,
+) -> Option<String> {
+    let slot = backup.volume(name).filter(|saved| saved.version.follows_failed_migration)?.slot;
+    let is_clean = |saved: &SavedVolume| saved.slot == slot && !saved.version.follows_failed_migration;
+    let mut earlier =
+        inventory.line().filter(|other| other.cluster == backup.cluster && other.order < backup.order);
+    let clean =
+        earlier.find(|other| inventory.is_working(other, name) && other.volume(name).is_some_and(is_clean));
+    let advice = clean.map(|clean| {
+        format!("; for the last one before that, {}, pass `--at {}`", describe(clean), clean.short_id())
+    });
+    Some(format!(
+        "backup {} was made after a migration had failed, and may hold a part of it{}",
+        backup.short_id(),
+        advice.unwrap_or_default()
+    ))
 }
 
 /// A paused rollout keeps the stable version.

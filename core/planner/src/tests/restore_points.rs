@@ -292,8 +292,36 @@ fn no_backup_holds_half_a_migration_and_the_failure_names_the_point() {
 }
 
 #[test]
+fn backup_after_a_failed_migration_is_the_default_and_names_the_one_before() {
+    let mut cluster = shop("h2");
+    let mut all = cluster.back_up_all();
+    cluster.commit(vec![deploy(1, hooked_web("web:2"))]);
+    cluster.note_point();
+    cluster.run_for(10_000);
+    cluster.end_step(1);
+    for _ in 0..2 {
+        cluster.run_for(HOUR_MS);
+        all.extend(cluster.back_up_all());
+    }
+    all[0].id = "820446a0".into();
+    let planned = cluster.plan_stack(&all, None);
+    assert_eq!(planned.restores[0].backup.id, all[2].id);
+    let is_warning = |text: &String| text.contains("migration had failed") && text.contains("--at 820446a0");
+    assert!(planned.warnings.iter().any(is_warning), "{:?}", planned.warnings);
+    assert!(!cluster.state.has_failed_migration("shop", cluster.now_ms));
+
+    cluster.commit(vec![deploy(1, hooked_web("web:3"))]);
+    cluster.note_point();
+    cluster.run_for(10_000);
+    cluster.end_step(0);
+    cluster.run_for(MINUTE_MS);
+    assert!(!cluster.back_up_all()[0].volumes[0].version.follows_failed_migration);
+}
+
+#[test]
 fn retry_of_a_migration_holds_no_backup_but_makes_it_unproven() {
     let mut cluster = shop("h2");
+    cluster.back_up_all();
     let mut job = with_data("migrate", "uploads", "web:1", "h2", &[]);
     job.mode = ServiceMode::ReplicatedJob { concurrent: 1, completions: 1 };
     let mut dependent = after("migrate", Until::Finished, deploy(2, db("db:15")));
@@ -307,7 +335,8 @@ fn retry_of_a_migration_holds_no_backup_but_makes_it_unproven() {
         |status| TaskStatus { state: TaskState::Starting, container: String::new(), failures: 1, ..status };
     cluster.report_status(task, fail);
     let between_attempts = capture.migration_mark(&cluster.state);
-    assert!(!cluster.back_up_all()[0].volumes[0].version.is_unproven);
+    let version = cluster.back_up_all().remove(0).volumes.remove(0).version;
+    assert!(version.follows_failed_migration && !version.is_unproven);
     cluster.report(task, TaskState::Running);
     assert!(capture.is_overtaken(&cluster.state, between_attempts) && cluster.is_data_due_in(2 * HOUR_MS));
     assert!(cluster.back_up_all()[0].volumes[0].version.is_unproven);
@@ -316,6 +345,7 @@ fn retry_of_a_migration_holds_no_backup_but_makes_it_unproven() {
     cluster.report(task, TaskState::Complete);
     cluster.run_for(MINUTE_MS);
     assert!(capture.is_overtaken(&cluster.state, between_attempts) && cluster.is_data_due_in(0));
+    assert!(!cluster.state.has_failed_migration("shop", 0));
 }
 
 #[test]

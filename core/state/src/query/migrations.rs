@@ -3,7 +3,9 @@
 use crate::State;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use swarm_model::{DnsName, HookState, NodeState, Revision, Service, Task, VolumeRestore, is_derived_job};
+use swarm_model::{
+    DnsName, HookState, NodeState, Revision, Service, Task, TaskState, VolumeRestore, is_derived_job,
+};
 
 #[derive(Debug, Default)]
 pub struct Migrations<'s> {
@@ -74,6 +76,21 @@ impl State {
             }
         }
         mark
+    }
+
+    /// True if a migration of the stack was active after `since_ms`, and its last attempt has failed.
+    pub fn has_failed_migration(&self, stack: &str, since_ms: u64) -> bool {
+        let services = self.services().filter(|service| service.stack.as_deref() == Some(stack));
+        let mut failed = services.filter(|service| self.is_failed_migration(service));
+        failed.any(|migration| self.last_active_ms(migration) >= since_ms)
+    }
+
+    fn is_failed_migration(&self, service: &Service) -> bool {
+        let hook = service.gates.hook.as_ref();
+        let has_failed = |task: &Task| task.status.failures > 0 || task.status.state == TaskState::Failed;
+        let is_unfinished_job = service.spec.mode.is_job() && !service.is_good;
+        hook.is_some_and(|hook| matches!(hook.state, HookState::Failed(_)))
+            || (is_unfinished_job && self.tasks_of(&service.id).any(has_failed) && self.is_migration(service))
     }
 
     /// The services that mount the restored volumes.
