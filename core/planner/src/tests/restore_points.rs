@@ -292,7 +292,7 @@ fn no_backup_holds_half_a_migration_and_the_failure_names_the_point() {
 }
 
 #[test]
-fn backup_after_a_failed_migration_is_the_default_and_names_the_one_before() {
+fn backup_after_a_failed_migration_is_chosen_with_a_warning() {
     let mut cluster = shop("h2");
     let mut all = cluster.back_up_all();
     cluster.commit(vec![deploy(1, hooked_web("web:2"))]);
