@@ -26,6 +26,11 @@ macro_rules! control_rpcs {
                 action: "change the cluster's settings",
                 handler: |call| root::update(call.ctx, call.permit).await,
             }
+            UpdateNotifications update_notifications(UpdateNotificationsRequest) -> UpdateNotificationsResponse {
+                roles: Admins, deployer: Denied, audit: always, freshness: Current,
+                action: "change the cluster's settings",
+                handler: |call| notifications::update(call.ctx, call.permit).await,
+            }
             RotateRoot rotate_root(RotateRootRequest) -> RotateRootResponse {
                 roles: Admins, deployer: Denied, audit: always, freshness: Current,
                 action: "rotate the root CA",
@@ -89,6 +94,11 @@ macro_rules! control_rpcs {
                 roles: Admins, deployer: Denied, audit: always, freshness: Current,
                 action: "renew users",
                 handler: |call| user::renew(call.ctx, call.permit, &call.object).await,
+            }
+            UpdateUser update_user(UpdateUserRequest) -> UpdateUserResponse {
+                roles: Admins, deployer: Denied, audit: always, freshness: Current,
+                action: "change users",
+                handler: |call| user::update(call.ctx, call.permit, &call.object).await,
             }
             ListUsers list_users(ListUsersRequest) -> ListUsersResponse {
                 roles: Viewers, deployer: Denied, audit: denials, freshness: CurrentOrStale,

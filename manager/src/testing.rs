@@ -36,6 +36,7 @@ pub fn worker(number: u8, state: NodeState) -> Node {
         incarnation: None,
         engine: None,
         keeps_stuck_tasks: false,
+        reboot_announced_ms: None,
         is_cut_off: false,
         tunnel: None,
         announced_stop: false,

@@ -25,10 +25,12 @@ pub enum ErrorReason {
     DuplicatePort,
     /// A removed network is in the way until its last tasks have exited.
     NetworkClosing,
+    /// Another host has just responded as the calling node, so the caller runs on a copy of its files.
+    Copy,
 }
 
 /// The names on the wire.
-const NAMES: [(ErrorReason, &str); 9] = [
+const NAMES: [(ErrorReason, &str); 10] = [
     (ErrorReason::NotAMember, "not-a-member"),
     (ErrorReason::NotAManager, "not-a-manager"),
     (ErrorReason::OutOfSequence, "out-of-sequence"),
@@ -38,6 +40,7 @@ const NAMES: [(ErrorReason, &str); 9] = [
     (ErrorReason::IngressPortWithDnsrr, "ingress-port-with-dnsrr"),
     (ErrorReason::DuplicatePort, "duplicate-port"),
     (ErrorReason::NetworkClosing, "network-closing"),
+    (ErrorReason::Copy, "copy"),
 ];
 
 impl ErrorReason {

@@ -10,6 +10,7 @@ mod access;
 mod assignment;
 mod assignment_stream;
 mod backups;
+pub mod caller;
 mod cluster;
 mod convert;
 mod encryption;

@@ -52,9 +52,10 @@ impl TryFrom<v1::Node> for model::Node {
             joined_ms: node.joined_ms,
             revision: node.revision,
             features: node.features,
-            // The message contains none of these three fields.
+            // The message contains none of these fields.
             incarnation: None,
             keeps_stuck_tasks: false,
+            reboot_announced_ms: None,
             is_cut_off: false,
             tunnel: None,
             announced_stop: false,
@@ -120,6 +121,7 @@ impl TryFrom<&v1::UpdateNodeRequest> for model::NodeUpdate {
             role: enum_field_or_none("role", request.role)?,
             availability: enum_field_or_none("availability", request.availability)?,
             keeps_stuck_tasks: request.keeps_stuck_tasks,
+            prepares_reboot: request.prepares_reboot,
             labels_add: request.labels_add.clone(),
             labels_remove: request.labels_remove.clone(),
         })

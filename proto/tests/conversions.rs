@@ -140,7 +140,7 @@ prop_compose! {
         manager in option::of(manager()), joined_ms: u64, numbers in any::<(u64, u32)>(),
         engine in option::of(engine())) -> Node {
         let (revision, features) = numbers;
-        Node {
+        Node { reboot_announced_ms: None,
             id, hostname, role, availability, labels, addr, data_path_addr, version, status, manager, joined_ms,
             revision, features, incarnation: None, engine, keeps_stuck_tasks: false, is_cut_off: false, tunnel: None, announced_stop: false, last_absence: None,
         }

@@ -89,7 +89,6 @@ fn copy_of_a_running_worker_gets_no_session() {
             ensure!(info.contains("is already connected"), "{info}");
             Ok(())
         })?;
-        // The copy keeps trying, which must not disturb the original.
         let until = Instant::now() + Duration::from_secs(5);
         while Instant::now() < until {
             let node = h1.ctl("node inspect h2")?.ok()?;
@@ -113,8 +112,14 @@ fn copy_of_a_running_worker_gets_no_session() {
                 "gossip considers these nodes dead: {down:?}"
             );
             Ok(())
+        })?;
+        h2.stop()?;
+        h3.start()?;
+        eventually("the copy stays out although the original is down", || {
+            ensure!(h3.ctl("info")?.ok()?.contains("runs no tasks until"));
+            ensure!(h1.nodes()?.iter().any(|node| node.hostname == "h2" && node.status == "Down"));
+            Ok(())
         })
-        .map(drop)
     });
 }
 

@@ -45,12 +45,24 @@ fn deployer_runs_its_stack_and_reaches_nothing_else() {
         as_user(w, "ci", "service rollback shop_web")?.ok()?;
         check_reads(w)?;
         check_rejections(w)?;
+        check_changed_grants(w)?;
         check_one_off_outlives_prune(w)?;
         check_rejected_removal(w)?;
         check_node(w, &engine)?;
         as_user(w, "ci", "stack rm shop")?.ok()?;
         check_follower(w)
     });
+}
+
+fn check_changed_grants(w: &World) -> Result<()> {
+    let exec = || as_user(w, "ci", "service exec shop_web -- true");
+    w.host(1).ctl("user update --allow-exec ci")?.ok()?;
+    exec()?.ok()?;
+    w.host(1)
+        .ctl("user update --revoke-exec --revoke-port 9 ci")?
+        .refused_naming(&[code::USAGE, code::FAILED], &["port=9"])?;
+    w.host(1).ctl("user update --revoke-exec ci")?.ok()?;
+    exec()?.refused(&[code::REFUSED]).map(drop)
 }
 
 fn check_reads(w: &World) -> Result<()> {

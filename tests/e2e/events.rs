@@ -93,7 +93,7 @@ fn every_manager_reports_the_events_of_the_cluster() {
         form(w)?;
         let (h1, h2, h3) = (w.host(1), w.host(2), w.host(3));
         h3.ctl("events")?.refused_naming(&[code::UNAVAILABLE], &["not a manager"])?;
-        let mut all = Watch::start(w, h2, "")?;
+        let all = Watch::start(w, h2, "")?;
         let few = Watch::start(w, h1, "--format json -f type=network")?;
         h1.ctl("network create --attachable --subnet 10.77.0.0/24 my_net")?.ok()?;
         all.waits_for(&[" network create ", "name=my_net", "subnets=10.77.0.0/24"])?;
@@ -115,16 +115,28 @@ fn every_manager_reports_the_events_of_the_cluster() {
         ensure!(few.lines().all(|line| line.contains("\"Type\":\"network\"")), "{few}");
         let past = h2.ctl("events --since 1h --until 0s -f name=my_net --format {{.Action}}")?.ok()?;
         ensure!(past == "create\nremove", "{past}");
-        // When its manager stops, the watch must end instead of staying silent.
-        h2.stop()?;
-        eventually("the watch ends", || {
-            ensure!(all.child.try_wait()?.is_some(), "`swarmctl events` still runs");
-            Ok(())
-        })
+        survive_restart(w, &all)
     });
 }
 
 /// The value of a metric with these labels.
+/// The watch on h2 shows each event once, and the history reaches back beyond the last snapshot.
+fn survive_restart(w: &World, watch: &Watch) -> Result<()> {
+    let [h1, h2] = [1, 2].map(|number| w.host(number));
+    h1.ctl("update --snapshot-interval 100")?.ok()?;
+    for number in 0..110 {
+        h1.ctl(&format!("node update --label-add n={number} h1"))?.ok()?;
+    }
+    h2.restart()?;
+    eventually("the cluster accepts changes", || h1.ctl("network create after_restart")?.ok())?;
+    watch.waits_for(&[" network create ", "after_restart"])?;
+    let text = watch.text()?;
+    ensure!(text.lines().filter(|line| line.contains(" node remove ")).count() == 1, "{text}");
+    let past = h2.ctl("events --since 1h --until 0s -f name=my_net --format {{.Action}}")?;
+    ensure!(past.stdout == "create\nremove\n" && past.stderr.is_empty(), "{past}");
+    Ok(())
+}
+
 fn value_of(host: &Host, name: &str, labels: &str) -> Result<f64> {
     let start = format!("{name}{{{labels}}} ");
     let lines = read_metric(host, name)?;

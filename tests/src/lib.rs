@@ -33,6 +33,7 @@ pub mod space;
 pub mod stream;
 pub mod traffic;
 pub mod view;
+pub mod webhook;
 pub mod wire;
 pub mod world;
 

@@ -42,6 +42,7 @@ mod streams;
 mod tests;
 mod tunnels;
 
+pub use cluster::departure::CopyMark;
 pub use cluster::dial::Dial;
 pub use cluster::gossip::NodeLiveness;
 pub use config::{
@@ -50,6 +51,7 @@ pub use config::{
 };
 pub use context::health_board::{Examination, HealthBoard};
 pub use diagnosis::figures::NetworkFigures;
+pub use diagnosis::reboot::needs_reboot;
 pub use diagnosis::status::{Tunnel, WorkerStatus};
 pub use docker::{Standby, move_plugin_link, swarm_mode_conflict};
 pub use edge::{PROXY_NAME, stop_proxies};

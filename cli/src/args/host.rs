@@ -11,13 +11,15 @@ pub enum HostCommand {
     /// Install swarmd on servers, create a cluster of them, and select a context for it; `--context` names that context
     #[command(after_help = "Example: swarmctl host init root@host1 root@host2 root@host3")]
     Init(HostInitArgs),
-    /// Install swarmd on servers, and add them to the cluster and its context
+    /// Install swarmd on servers, and add them to the cluster and its context; repairs a member's setup and address
     Add(HostAddArgs),
     /// Move a host's tasks and remove it from the cluster; Docker and all data stay on it
     #[command(visible_alias = "remove")]
     Rm(HostRmArgs),
     /// Upgrade swarmd on one host after the other, while containers keep running
     Upgrade(HostUpgradeArgs),
+    /// Reboot one host after the other; tasks move away and back, and those with data stay and stop last
+    Reboot(HostRebootArgs),
 }
 
 #[derive(Debug, Clone, Copy, Args)]
@@ -93,6 +95,24 @@ pub struct HostUpgradeArgs {
     /// Read the backup's passphrase from a file (`-` for stdin) [default: prompt]
     #[arg(long, value_name = "FILE|-", value_parser = path(), requires = "backup")]
     pub passphrase_file: Option<PathBuf>,
+    /// Read the unlock key of locked managers from a file (`-` for stdin) [default: prompt]
+    #[arg(long, value_name = "FILE|-", value_parser = path())]
+    pub key_file: Option<PathBuf>,
+    /// Node names or ssh destinations [default: all nodes]
+    #[arg(value_name = "NODE", value_parser = reference)]
+    pub nodes: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct HostRebootArgs {
+    #[command(flatten)]
+    pub approval: Approval,
+    /// Skip the hosts on which no update waits for a reboot
+    #[arg(long)]
+    pub if_needed: bool,
+    /// Reboot a host even if a task cannot move, or would not start again
+    #[arg(long)]
+    pub force: bool,
     /// Read the unlock key of locked managers from a file (`-` for stdin) [default: prompt]
     #[arg(long, value_name = "FILE|-", value_parser = path())]
     pub key_file: Option<PathBuf>,

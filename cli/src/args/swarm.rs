@@ -313,6 +313,12 @@ pub struct UpdateArgs {
     /// File with RESTIC_PASSWORD and the storage's credentials (`-` for stdin); keep it outside the cluster
     #[arg(long, value_name = "FILE|-", value_parser = path(), requires = "backup_repository")]
     pub backup_env: Option<PathBuf>,
+    /// Webhook that is told when a problem begins or ends, such as one of Slack, Discord, Mattermost or ntfy; `-` reads it from stdin
+    #[arg(long, value_name = "URL|-|none")]
+    pub notify: Option<String>,
+    /// URL of an outside monitor, called every minute while nothing is broken; `-` reads it from stdin
+    #[arg(long, value_name = "URL|-|none")]
+    pub ping: Option<String>,
     /// URL of an outside monitor, called every minute while all backups are current, or `none`
     #[arg(long, value_name = "URL")]
     pub backup_ping: Option<String>,

@@ -3,7 +3,7 @@
 use super::filter;
 use super::output::ListOutput;
 use super::values::{duration_ms, path, reference, trimmed};
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
 use swarm_model::{DnsName, PortRange, SiteName};
 
@@ -13,6 +13,8 @@ pub enum UserCommand {
     Create(UserCreateArgs),
     /// Issue a new identity for a user; the old one works until it expires
     Renew(UserRenewArgs),
+    /// Change what a deployer may use; the identity stays valid
+    Update(UserUpdateArgs),
     /// List users
     #[command(visible_alias = "list")]
     Ls(UserLsArgs),
@@ -48,6 +50,44 @@ pub struct UserCreateArgs {
     pub identity_file: IdentityFileArgs,
     /// User name (letters, digits, '.', '_', '@' and '-')
     #[arg(value_name = "NAME", value_parser = reference)]
+    pub name: String,
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("change").required(true).multiple(true)))]
+pub struct UserUpdateArgs {
+    /// Allow `service exec`, `run` and `port-forward`
+    #[arg(long, group = "change")]
+    pub allow_exec: bool,
+    /// Allow this network outside the stack (repeatable)
+    #[arg(long, group = "change", value_name = "NETWORK", value_delimiter = ',', value_parser = trimmed::<DnsName>)]
+    pub allow_network: Vec<DnsName>,
+    /// Allow this port or range (repeatable)
+    #[arg(long, group = "change", value_name = "PORT[-PORT]", value_delimiter = ',', value_parser = trimmed::<PortRange>)]
+    pub allow_port: Vec<PortRange>,
+    /// Allow HTTP routes for this host (repeatable)
+    #[arg(long, group = "change", value_name = "NAME", value_delimiter = ',', value_parser = trimmed::<SiteName>)]
+    pub allow_host: Vec<SiteName>,
+    /// Allow this volume (repeatable)
+    #[arg(long, group = "change", value_name = "VOLUME", value_delimiter = ',', value_parser = reference)]
+    pub allow_volume: Vec<String>,
+    /// No longer allow `service exec`, `run` and `port-forward`
+    #[arg(long, group = "change", conflicts_with = "allow_exec")]
+    pub revoke_exec: bool,
+    /// No longer allow this network outside the stack (repeatable)
+    #[arg(long, group = "change", value_name = "NETWORK", value_delimiter = ',', value_parser = trimmed::<DnsName>)]
+    pub revoke_network: Vec<DnsName>,
+    /// No longer allow this port or range (repeatable)
+    #[arg(long, group = "change", value_name = "PORT[-PORT]", value_delimiter = ',', value_parser = trimmed::<PortRange>)]
+    pub revoke_port: Vec<PortRange>,
+    /// No longer allow HTTP routes for this host (repeatable)
+    #[arg(long, group = "change", value_name = "NAME", value_delimiter = ',', value_parser = trimmed::<SiteName>)]
+    pub revoke_host: Vec<SiteName>,
+    /// No longer allow this volume (repeatable)
+    #[arg(long, group = "change", value_name = "VOLUME", value_delimiter = ',', value_parser = reference)]
+    pub revoke_volume: Vec<String>,
+    /// User name or ID
+    #[arg(value_name = "USER", value_parser = reference)]
     pub name: String,
 }
 

@@ -19,19 +19,29 @@ pub async fn local(socket: &Path) -> Result<Channel, CliError> {
     let connected = tokio::time::timeout(CONNECT_DEADLINE, UnixStream::connect(socket))
         .await
         .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-    channel_over(connected.map_err(|e| socket_error(socket, &e))?).await.ok_or_else(|| {
-        CliError::Unavailable(format!("the process listening on {} is not swarmd", socket.display()))
-    })
+    channel_over(connected.map_err(|e| socket_error(socket, &e))?, std::env::var("SUDO_USER").ok())
+        .await
+        .ok_or_else(|| {
+            CliError::Unavailable(format!("the process listening on {} is not swarmd", socket.display()))
+        })
 }
 
-pub async fn channel_over(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Option<Channel> {
+/// `person` is for the history and the audit log.
+pub async fn channel_over(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    person: Option<String>,
+) -> Option<Channel> {
     let stream = Mutex::new(Some(stream));
     // tonic calls the connector again to reconnect. A command uses a single connection, so a second call of the connector fails.
     let connector = tower::service_fn(move |_: http::Uri| {
         let taken = stream.lock().ok().and_then(|mut stream| stream.take());
         std::future::ready(taken.map(TokioIo::new).ok_or(io::Error::from(io::ErrorKind::NotConnected)))
     });
-    let endpoint = swarm_identity::client_endpoint("http://swarmd.sock").connect_timeout(CONNECT_DEADLINE);
+    let mut endpoint =
+        swarm_identity::client_endpoint("http://swarmd.sock").connect_timeout(CONNECT_DEADLINE);
+    if let Some(agent) = person.as_deref().and_then(swarm_proto::caller::user_agent) {
+        endpoint = endpoint.user_agent(agent).ok()?;
+    }
     endpoint.connect_with_connector(connector).await.ok()
 }
 

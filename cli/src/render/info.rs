@@ -30,6 +30,8 @@ pub struct InfoObject {
     data_path_port: u32,
     /// `on`, or `off` with the reason; empty if the daemon's release does not report it.
     fast_path: String,
+    /// An update of the host takes effect only after a reboot.
+    needs_reboot: bool,
     /// This node is a manager.
     control_available: bool,
     #[serde(rename = "ClusterID")]
@@ -149,6 +151,10 @@ struct ClusterView {
     /// Empty if there is none.
     backup_repository: String,
     backup_ping: bool,
+    /// A webhook is told of problems.
+    notify: bool,
+    /// An outside monitor is called while nothing is broken.
+    ping: bool,
     state_backup: BackupState,
     /// The managers' files are locked.
     autolock: bool,
@@ -240,6 +246,7 @@ impl InfoObject {
             data_path_advertise_addr: info.data_path_advertise_addr,
             data_path_port: info.data_path_port,
             fast_path: info.fast_path,
+            needs_reboot: info.needs_reboot,
             cluster_id: info.cluster,
             remote_managers: info
                 .managers
@@ -320,6 +327,8 @@ fn cluster_view(response: v1::GetClusterResponse) -> ClusterView {
             .map(|backups| backups.location.clone())
             .unwrap_or_default(),
         backup_ping: response.backups.as_ref().is_some_and(|backups| backups.has_ping),
+        notify: response.notifications.is_some_and(|set| set.has_webhook),
+        ping: response.notifications.is_some_and(|set| set.has_monitor),
         state_backup: BackupState::new(
             response.backups.as_ref().and_then(|backups| backups.state.as_ref()),
             swarm_os::now_ms(),
@@ -460,6 +469,8 @@ impl ClusterView {
             );
             lines.indented(1, "Backup ping", words::on_or_off(self.backup_ping));
         }
+        lines.indented(1, "Notify", words::on_or_off(self.notify));
+        lines.indented(1, "Ping", words::on_or_off(self.ping));
         lines.indented(1, "Autolock", words::on_or_off(self.autolock));
         lines.indented(1, "Heartbeat", self.dispatcher_heartbeat.words());
         if self.reschedule_after.0 != Some(0) {

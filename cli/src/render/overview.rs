@@ -22,6 +22,8 @@ pub struct OverviewObject {
     pub networks: Vec<NetworkEntry>,
     pub endpoints: Vec<EndpointEntry>,
     pub services: Vec<ServiceEntry>,
+    /// Each with its host and path.
+    pub down_sites: Vec<String>,
     /// The findings, the worst first.
     pub problems: Vec<FindingObject>,
     /// Replaces an empty list of problems on the screen.
@@ -374,6 +376,14 @@ impl View for OverviewObject {
     }
 }
 
+impl OverviewObject {
+    /// `None` if no site is down.
+    pub fn outage(&self) -> Option<String> {
+        (!self.down_sites.is_empty())
+            .then(|| plain::line(&format!("Down: {}", swarm_model::some_of(&self.down_sites))))
+    }
+}
+
 impl Object for OverviewObject {
     fn id(&self) -> &str {
         &self.source
@@ -381,6 +391,7 @@ impl Object for OverviewObject {
 
     fn pretty(&self) -> String {
         let mut parts = vec![self.summary() + "\n"];
+        parts.extend(self.outage().map(|line| line + "\n"));
         parts.extend(self.problems.iter().map(Object::pretty));
         let lists = [grid(&self.nodes), grid(&self.services), grid(&self.networks), grid(&self.endpoints)];
         parts.extend(lists.into_iter().flatten());

@@ -304,6 +304,10 @@ impl Row for TaskRow {
 pub struct StackRow {
     pub name: String,
     pub services: usize,
+    /// The number of its routes. 0 for a deployer, who does not see their states.
+    pub sites: usize,
+    /// Each with its host and path.
+    pub down_sites: Vec<String>,
 }
 
 impl View for StackRow {
@@ -313,10 +317,15 @@ impl View for StackRow {
 }
 
 impl Row for StackRow {
-    const HEADERS: &'static [&'static str] = &["NAME", "SERVICES"];
+    const HEADERS: &'static [&'static str] = &["NAME", "SERVICES", "SITES"];
 
     fn cells(&self, _: bool) -> Vec<String> {
-        vec![self.name.clone(), self.services.to_string()]
+        let sites = match self.sites {
+            0 => String::new(),
+            count if self.down_sites.is_empty() => count.to_string(),
+            count => format!("{count}, down: {}", swarm_model::some_of(&self.down_sites)),
+        };
+        vec![self.name.clone(), self.services.to_string(), sites]
     }
 
     fn id(&self, _: bool) -> &str {

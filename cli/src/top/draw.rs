@@ -114,6 +114,9 @@ fn problem_line(app: &App) -> (String, Condition) {
             return (plain::line(&format!("Disconnected, retrying: {reason}")), Condition::Broken);
         }
     }
+    if let Some(outage) = app.overview.outage() {
+        return (outage, Condition::Broken);
+    }
     let problems = &app.overview.problems;
     let Some(worst) = problems.first() else {
         return (plain::line(&app.overview.all_clear), Condition::Well);

@@ -37,6 +37,7 @@ pub fn overview(model: &Model, rates: &Rates) -> OverviewObject {
     let mut services: Vec<ServiceEntry> = model.services.iter().map(service).collect();
     services.sort_by(|a, b| natural(&a.name, &b.name));
     let quorum = model.cluster.quorum.clone().unwrap_or_default();
+    let down = model.cluster.sites.iter().filter(|site| site.state() == v1::SiteState::Down);
     OverviewObject {
         source: model.source.clone(),
         leader: model.nodes.get(&quorum.leader).map(|node| node.hostname.clone()).unwrap_or_default(),
@@ -46,6 +47,7 @@ pub fn overview(model: &Model, rates: &Rates) -> OverviewObject {
         services,
         networks,
         endpoints,
+        down_sites: down.map(|site| site.route.clone()).collect(),
         problems: FindingObject::all(model.cluster.findings.clone()),
         all_clear: all_clear(&model.cluster),
         events: model.events.iter().rev().cloned().map(EventObject::new).collect(),

@@ -35,6 +35,7 @@ pub const NEW_PASSPHRASE: Prompt = Prompt {
 pub const PASSPHRASE: Prompt = Prompt { label: "Passphrase of the backup: ", ..NEW_PASSPHRASE };
 pub const UNLOCK_KEY: Prompt =
     Prompt { name: "unlock key", label: "Unlock key: ", flag: "--key-file", find: unlock_key };
+pub const URL: Prompt = Prompt { name: "URL", label: "URL: ", flag: "--notify", find: trimmed };
 
 /// Reads a new secret. At a terminal it must be typed twice.
 pub async fn new(secret: &Prompt, file: Option<&Path>) -> Result<String, CliError> {
@@ -84,6 +85,10 @@ fn text(bytes: &[u8]) -> Result<String, TextDecodeError> {
 fn line(text: &str) -> Result<String, CliError> {
     let text = text.strip_suffix('\n').unwrap_or(text);
     Ok(text.strip_suffix('\r').unwrap_or(text).to_owned())
+}
+
+fn trimmed(text: &str) -> Result<String, CliError> {
+    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
 }
 
 fn unlock_key(text: &str) -> Result<String, CliError> {

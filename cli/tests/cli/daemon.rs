@@ -500,6 +500,9 @@ answers! {
         |daemon, _| control_answer(daemon, v1::JoinTokenResponse { token: "SWMTKN-1-digest-rotated".into() });
     update_cluster(UpdateClusterRequest) -> UpdateClusterResponse =
         |daemon, _| control_answer(daemon, v1::UpdateClusterResponse { cluster: data::cluster().cluster, warnings: Vec::new() });
+    update_notifications(UpdateNotificationsRequest) -> UpdateNotificationsResponse =
+        |daemon, _| control_answer(daemon, v1::UpdateNotificationsResponse::default());
+    update_user(UpdateUserRequest) -> UpdateUserResponse = |_, request| not_found("user", &request.reference);
     rotate_root(RotateRootRequest) -> RotateRootResponse = |daemon, _| control_answer(daemon, v1::RotateRootResponse {});
     list_nodes(ListNodesRequest) -> ListNodesResponse =
         |daemon, _| control_answer(daemon, v1::ListNodesResponse { nodes: daemon.cluster().nodes, warnings: vec![data::WARNING.into()] });

@@ -323,6 +323,7 @@ pub fn cluster() -> v1::GetClusterResponse {
         ..Default::default()
     };
     v1::GetClusterResponse {
+        notifications: None,
         sites: Vec::new(),
         lists_all_problems: true,
         unchecked: Vec::new(),

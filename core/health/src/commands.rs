@@ -322,6 +322,22 @@ pub fn resume_scheduling() -> String {
     "swarmctl update --scheduling resume".to_string()
 }
 
+pub fn set_webhook() -> String {
+    "swarmctl update --notify URL".into()
+}
+
+pub fn set_monitor() -> String {
+    "swarmctl update --ping URL".into()
+}
+
+pub fn reboot_hosts_if_needed() -> String {
+    "swarmctl host reboot --if-needed".into()
+}
+
+pub fn reboot_host(host: &str) -> String {
+    format!("swarmctl host reboot {}", shell_word(host))
+}
+
 pub fn resume_backups() -> String {
     "swarmctl update --backups resume".to_string()
 }

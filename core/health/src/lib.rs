@@ -12,12 +12,14 @@
 //! - `tunnels/`: the WireGuard tunnels, and when a switch of encryption may continue
 //! - `cluster/`, `merge/`: the cluster's list of problems
 //! - `sites/`: routes and their certificates
+//! - `alarms/`: when the webhook hears of a problem
 //! - `trace/`: the steps of `swarmctl trace`
 //! - `traffic.rs`: the request rates and latencies of routes
 #![no_std]
 
 extern crate alloc;
 
+pub mod alarms;
 mod area;
 mod bad_release;
 mod board;
@@ -43,6 +45,7 @@ mod logins;
 mod membership;
 mod merge;
 mod misconfiguration;
+mod reboot;
 mod recovery;
 mod report;
 mod restore_gaps;
@@ -81,6 +84,7 @@ pub use merge::cluster_finding::{new_findings, sort_findings};
 pub use merge::merge;
 pub use merge::unknown::{NotExamined, unfinished};
 pub use misconfiguration::{Misconfiguration, MisconfigurationKind};
+pub use reboot::{MAX_REBOOT_MS, reboot_note};
 pub use recovery::RestartedTask;
 pub use report::accept_report;
 pub use restore_gaps::RestoreGaps;

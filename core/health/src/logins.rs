@@ -11,6 +11,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::rfc3339;
 
+pub(crate) const LOGIN_REJECTED: &str = "registry-login-rejected";
 const FIRST_PAUSE_MS: u64 = 10_000;
 /// A viewer's examination always keeps this pause.
 const MAX_PAUSE_MS: u64 = 15 * 60_000;
@@ -129,7 +130,7 @@ impl StoredLogin {
                     .into(),
             fix: "Check that the image's repository exists, log in to the registry, and deploy again with --with-registry-auth.".into(),
             since_ms: attempt.since_ms,
-            ..Finding::new("registry-login-rejected", Severity::Risk)
+            ..Finding::new(LOGIN_REJECTED, Severity::Risk)
         })
     }
 }

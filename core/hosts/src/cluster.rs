@@ -105,6 +105,9 @@ impl Cluster {
 
     /// A host without a daemon is recognized by its address.
     pub fn member_on(&self, host: &Host) -> Option<&Member> {
+        if host.is_copy {
+            return None;
+        }
         if host.is_stopped_node() {
             let here = self.members.iter().filter(|member| host.has_address(member.address));
             return here.min_by_key(|member| member.state == NodeState::Disconnected);

@@ -45,6 +45,8 @@ pub struct System {
     /// Neither the kernel has it, nor is wireguard-go installed.
     pub lacks_wireguard: bool,
     pub lacks_restic: bool,
+    /// `host reboot` has left a mark that the next boot removes.
+    pub awaits_reboot: bool,
     /// Programs that the commands need.
     pub missing: Vec<String>,
     pub free_bytes: u64,
@@ -63,13 +65,21 @@ pub struct Listener {
     pub program: String,
 }
 
-/// Only with the rules that these commands have added.
+/// Only with the rules that these commands have added, apart from `open_ports`.
 #[derive(Debug, Clone, Default)]
 pub struct Firewall {
     /// `ufw` or `firewalld`.
     pub program: String,
     pub peers: BTreeSet<IpAddr>,
     pub has_web_rule: bool,
+    /// The TCP ports that any rule opens to everyone.
+    pub open_ports: BTreeSet<u16>,
+}
+
+impl Firewall {
+    pub fn admits_web(&self, ports: [u16; 2]) -> bool {
+        ports.iter().all(|port| self.open_ports.contains(port))
+    }
 }
 
 #[derive(Debug, Clone, Default)]
@@ -79,6 +89,7 @@ pub struct Docker {
     pub is_in_swarm_mode: bool,
     /// daemon.json sets no address pools, so Docker's bridge uses 172.17.0.0/16.
     pub has_default_bridge: bool,
+    pub is_snap: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -99,6 +110,10 @@ pub struct Installation {
     pub running_build: Option<Digest>,
     /// The state directory has a node's identity.
     pub has_state: bool,
+    /// Its daemon has found that this identity is another host's.
+    pub is_copy: bool,
+    /// It would not start at a boot.
+    pub is_disabled: bool,
     /// Files of a manual installation, which take precedence over a package's.
     pub overrides: Vec<String>,
 }
@@ -142,6 +157,12 @@ impl Facts {
             }
             ["firewall-peer", ip] => self.firewall.as_mut()?.peers.extend(ip.parse::<IpAddr>()),
             ["firewall-web"] => self.firewall.as_mut()?.has_web_rule = true,
+            ["firewall-open", ports] => {
+                self.firewall
+                    .as_mut()?
+                    .open_ports
+                    .extend(ports.split(',').filter_map(|port| port.parse::<u16>().ok()));
+            }
             ["docker", ref rest @ ..] => self.docker.read(rest)?,
             ["swarmd", ref rest @ ..] => self.swarmd.read(rest)?,
             _ => self.system.read(words)?,
@@ -158,6 +179,7 @@ impl System {
             ["kernel", version, ..] => self.kernel = version.parse().ok()?,
             ["glibc", version, ..] => self.glibc = version.parse().ok(),
             ["nftables", version, ..] => self.nftables = version.parse().ok(),
+            ["awaits-reboot"] => self.awaits_reboot = true,
             ["lacks-restic"] => self.lacks_restic = true,
             ["lacks-wireguard"] => self.lacks_wireguard = true,
             ["apt"] => self.has_apt = true,
@@ -177,6 +199,7 @@ impl Docker {
             ["running"] => self.state = DockerState::Running,
             ["version", version] => self.version = version.parse().ok(),
             ["swarm-mode"] => self.is_in_swarm_mode = true,
+            ["snap"] => self.is_snap = true,
             ["default-bridge"] => self.has_default_bridge = true,
             _ => return None,
         }
@@ -192,6 +215,8 @@ impl Installation {
             ["format", "tar"] => self.format = Some(Format::Tar),
             ["version", version] => self.version = version.parse().ok(),
             ["build", hex] => self.running_build = Digest::from_hex(hex),
+            ["copy"] => self.is_copy = true,
+            ["disabled"] => self.is_disabled = true,
             ["state"] => self.has_state = true,
             ["override", path] => self.overrides.push(path.into()),
             _ => return None,

@@ -5,6 +5,7 @@ use crate::facts::Facts;
 use crate::notes::Notes;
 use crate::package::Package;
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::net::IpAddr;
 use serde::Deserialize;
 
@@ -23,6 +24,8 @@ pub struct Host {
     pub notes: Notes,
     /// How far its clock is ahead of the client's.
     pub clock_offset_s: i64,
+    /// It has the files of a node that runs elsewhere. See [`mark_copies`].
+    pub is_copy: bool,
 }
 
 /// A part of `swarmctl info --format json`, which every release prints.
@@ -42,6 +45,9 @@ pub struct NodeInfo {
     pub is_manager: bool,
     #[serde(rename = "Docker")]
     pub has_docker: bool,
+    pub needs_reboot: bool,
+    /// The host's own address that the daemon uses.
+    pub data_path_addr: String,
     #[serde(rename = "Cluster")]
     pub replica: Option<Replica>,
 }
@@ -80,7 +86,8 @@ impl Host {
 
     /// The cluster that the host believes to be in.
     pub fn cluster_id(&self) -> Option<&str> {
-        let node = self.node.as_ref().filter(|node| node.membership != Membership::Pending)?;
+        let node =
+            self.node.as_ref().filter(|node| node.membership != Membership::Pending && !self.is_copy)?;
         Some(node.cluster_id.as_str()).filter(|id| !id.is_empty())
     }
 
@@ -89,7 +96,27 @@ impl Host {
         self.node.is_none() && self.facts.swarmd.has_state
     }
 
+    /// The address that its daemon uses, if the host no longer has it.
+    pub(crate) fn lost_address(&self) -> Option<IpAddr> {
+        let node = self.node.as_ref().filter(|node| node.session_manager.is_empty() || node.is_manager)?;
+        node.data_path_addr.parse().ok().filter(|ip: &IpAddr| !ip.is_loopback() && !self.has_address(*ip))
+    }
+
     pub(crate) fn has_address(&self, ip: IpAddr) -> bool {
         self.facts.addresses.iter().any(|address| address.ip == ip)
+    }
+}
+
+/// A host is a copy if its daemon has found that out, or if another host is the same node and has the node's address.
+pub fn mark_copies(hosts: &mut [Host]) {
+    let id = |host: &Host| host.node.as_ref().map(|node| node.id.clone());
+    let is_original_of = |other: &Host, host: &Host| {
+        id(other) == id(host) && host.lost_address().is_some_and(|address| other.has_address(address))
+    };
+    let is_copy =
+        |host: &Host| host.facts.swarmd.is_copy || hosts.iter().any(|other| is_original_of(other, host));
+    let verdicts: Vec<bool> = hosts.iter().map(is_copy).collect();
+    for (host, is_copy) in hosts.iter_mut().zip(verdicts) {
+        host.is_copy = is_copy;
     }
 }

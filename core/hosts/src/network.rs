@@ -77,7 +77,7 @@ fn anchors(host: &Host, interface: Option<&str>) -> Vec<IpAddr> {
 }
 
 /// Prefers a host's first public address, because the others may be floating addresses.
-fn closest(host: &Host, anchor: IpAddr, interface: Option<&str>) -> Option<IpAddr> {
+pub(crate) fn closest(host: &Host, anchor: IpAddr, interface: Option<&str>) -> Option<IpAddr> {
     let fits = |ip: &IpAddr| {
         AddressScope::of(*ip) == AddressScope::of(anchor)
             || (interface.is_some() && ip.is_ipv4() == anchor.is_ipv4())

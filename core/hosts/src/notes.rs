@@ -1,10 +1,12 @@
 //! A command stores these facts on a host, because a repeated command could no longer observe them.
 
+use crate::reboot::{Fate, HostedTask};
 use crate::version::Version;
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
-use swarm_model::Labels;
+use swarm_model::{Availability, Labels};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -15,6 +17,50 @@ pub struct Notes {
     pub inheritance: Option<Inheritance>,
     /// From before an upgrade restarts the daemon, until that has passed its checks.
     pub baseline: Option<Baseline>,
+    /// From the approval of `host reboot`, until this host has passed its checks.
+    pub reboot: Option<RebootNote>,
+}
+
+impl Notes {
+    pub fn begun_reboot(&self) -> Option<&BegunReboot> {
+        self.reboot.as_ref()?.begun.as_ref()
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RebootNote {
+    /// By the client's clock.
+    pub queued_s: u64,
+    /// `None` while it is the turn of other hosts.
+    pub begun: Option<BegunReboot>,
+}
+
+/// How a host was before its tasks began to leave.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BegunReboot {
+    pub availability: Availability,
+    pub baseline: Baseline,
+    /// The slots that leave, by the ID of their service.
+    pub moved: BTreeMap<String, Vec<u32>>,
+    /// How many tasks each of its services had in the whole cluster.
+    pub running: BTreeMap<String, u32>,
+}
+
+impl BegunReboot {
+    /// `running` has all services.
+    pub fn new(
+        availability: Availability,
+        baseline: Baseline,
+        tasks: &[HostedTask],
+        running: &BTreeMap<String, u32>,
+    ) -> Self {
+        let mut begun = Self { availability, baseline, moved: BTreeMap::new(), running: running.clone() };
+        for task in tasks.iter().filter(|task| task.fate == Fate::Moves) {
+            begun.moved.entry(task.service.clone()).or_default().push(task.slot);
+        }
+        begun.running.retain(|id, _| tasks.iter().any(|task| task.service == *id && task.fate != Fate::Ends));
+        begun
+    }
 }
 
 /// The role and labels of a reinstalled host's former node.
@@ -25,7 +71,7 @@ pub struct Inheritance {
     pub labels: Labels,
 }
 
-/// A host's health before an upgrade, which it must regain afterward.
+/// A host's health before an upgrade or a reboot, which it must regain afterward.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Baseline {
     pub version: Option<Version>,

@@ -6,6 +6,7 @@ use crate::host::Host;
 use crate::network::node_ports;
 use crate::outline::{Obstacle, listed};
 use crate::version::Version;
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -19,6 +20,7 @@ const MIN_DOCKER: Version = Version(20, 10, 0);
 const NEW_HOST_BYTES: u64 = 1 << 30;
 /// `doctor` reports a larger difference.
 const MAX_CLOCK_DIFFERENCE_S: u64 = 60;
+const OTHER_POOLS: &str = "set \"default-address-pools\" to another range in /etc/docker/daemon.json";
 const NEWER_SYSTEM: &str = "use Debian 12, Ubuntu 24.04, or a newer system";
 
 /// For any installation, which needs this much free space.
@@ -81,23 +83,40 @@ fn docker_problems(host: &Host) -> Vec<Problem> {
             "install it; swarmctl does that only on Debian and Ubuntu",
         ));
     }
+    if docker.is_snap {
+        found.push((
+            "Docker is installed as a snap, which confines it so that it cannot use swarmd's networks and files".into(),
+            "save its volumes, and run `snap remove docker`; swarmctl then installs the system's package",
+        ));
+    }
     if docker.is_in_swarm_mode {
         found.push((
             "Docker is in swarm mode".into(),
             "run `docker swarm leave` there, which stops that swarm's tasks on the host",
         ));
     }
-    let gets_bridge =
-        docker.has_default_bridge && matches!(docker.state, DockerState::Missing | DockerState::Stopped);
     if let Some(IpAddr::V4(client)) = host.facts.login.routed_client
-        && gets_bridge
+        && gets_default_bridge(host)
         && matches!(client.octets(), [172, 17 | 18, ..])
     {
         let cause =
             format!("Docker's bridges would take over the route to your address {client}, and cut off ssh");
-        found.push((cause, "set \"default-address-pools\" to another range in /etc/docker/daemon.json"));
+        found.push((cause, OTHER_POOLS));
     }
     found
+}
+
+fn gets_default_bridge(host: &Host) -> bool {
+    let docker = &host.facts.docker;
+    docker.has_default_bridge && matches!(docker.state, DockerState::Missing | DockerState::Stopped)
+}
+
+/// Docker's first bridge avoids only a network that the host is attached to. The daemon chooses the subnets of the later ones.
+pub(crate) fn of_bridge(host: &Host, nodes: &BTreeSet<IpAddr>) -> Option<Obstacle> {
+    let is_covered = |ip: &&IpAddr| matches!(ip, IpAddr::V4(ip) if matches!(ip.octets(), [172, 17, ..]));
+    let node = nodes.iter().filter(|ip| !host.has_address(**ip)).find(is_covered)?;
+    let cause = format!("Docker's bridge could take over the route to the node at {node}");
+    gets_default_bridge(host).then(|| Obstacle::new(&host.destination, cause, OTHER_POOLS))
 }
 
 fn too_old(name: &str, found: Option<Version>, needed: Version, help: &'static str) -> Option<Problem> {

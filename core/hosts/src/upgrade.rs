@@ -1,18 +1,21 @@
-//! Plans `host upgrade`, and decides when the next host may restart.
+//! Plans `host upgrade`.
 //!
 //! A failed or interrupted upgrade can leave a daemon stopped or locked, and with it the whole cluster without a quorum. Such hosts come
 //! first, and need no working cluster.
 
 use crate::cluster::{Cluster, Member};
-use crate::host::{Host, Membership, NodeInfo};
+use crate::host::{Host, Membership};
 use crate::notes::Baseline;
 use crate::outline::{Obstacle, Outline};
 use crate::package_choice::{self, PackageChoice};
 use crate::requirements;
+use crate::rolling::{FIX_FIRST, Scope, Turn, access_obstacle};
+use crate::setup::neglect_warnings;
 use crate::version::Version;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use swarm_model::NodeState;
 
 /// For the package and its unpacked files.
 const UPGRADE_BYTES: u64 = 256 << 20;
@@ -47,37 +50,13 @@ pub struct Plan {
     pub outline: Outline,
 }
 
-/// The order of the hosts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Turn {
-    Broken,
-    /// An earlier command has stopped here.
-    Unchecked,
-    Worker,
-    Follower,
-    Leader,
-}
-
-impl Turn {
-    pub fn of(host: &Host, cluster: Option<&Cluster>) -> Self {
-        let member = cluster.and_then(|cluster| cluster.member_on(host));
-        match member {
-            _ if host.membership() != Some(Membership::Active) => Self::Broken,
-            Some(member) if member.is_gone() => Self::Broken,
-            None if host.notes.baseline.is_some() => Self::Broken,
-            Some(_) if host.notes.baseline.is_some() => Self::Unchecked,
-            Some(member) if member.voter.is_some_and(|voter| voter.is_leader) => Self::Leader,
-            _ if host.node.as_ref().is_some_and(|node| node.is_manager) => Self::Follower,
-            _ => Self::Worker,
-        }
-    }
-}
-
 pub fn plan(request: &Request<'_>) -> Result<Plan, Vec<Obstacle>> {
-    let mut obstacles = request.unreached();
+    let mut obstacles = request.scope().unreached("upgrade");
     let mut due = Vec::new();
     let mut current = Vec::new();
-    for (position, host) in request.hosts.iter().enumerate().filter(|(_, host)| request.includes(host)) {
+    for (position, host) in
+        request.hosts.iter().enumerate().filter(|(_, host)| request.scope().includes(host))
+    {
         match request.package_for(host) {
             Ok(None) if host.membership() != Some(Membership::Locked) && host.notes.baseline.is_none() => {
                 current.push(host)
@@ -103,11 +82,10 @@ pub fn plan(request: &Request<'_>) -> Result<Plan, Vec<Obstacle>> {
     plan.outline
         .warnings
         .extend(request.broken_routes.iter().map(|url| format!("{url} does not work before the upgrade")));
+    plan.outline
+        .warnings
+        .extend(request.cluster.iter().flat_map(|cluster| neglect_warnings(request.hosts, cluster)));
     Ok(plan)
-}
-
-fn is_called(host: &Host, reference: &str) -> bool {
-    host.name().eq_ignore_ascii_case(reference) || host.destination.is_called(reference)
 }
 
 impl Request<'_> {
@@ -115,37 +93,8 @@ impl Request<'_> {
         self.cluster?.member_on(host)
     }
 
-    fn is_node(&self, host: &Host) -> bool {
-        match self.cluster {
-            Some(cluster) => cluster.member_on(host).is_some(),
-            None => host.is_stopped_node() || host.cluster_id().is_some(),
-        }
-    }
-
-    fn includes(&self, host: &Host) -> bool {
-        self.is_node(host)
-            && (self.only.is_empty() || self.only.iter().any(|reference| is_called(host, reference)))
-    }
-
-    fn unreached(&self) -> Vec<Obstacle> {
-        let is_reached =
-            |reference: &str| self.hosts.iter().any(|host| self.is_node(host) && is_called(host, reference));
-        let names: Vec<&String> = match self.cluster {
-            Some(cluster) if self.only.is_empty() => unreached_members(cluster, self.hosts),
-            _ => self.only.iter().filter(|reference| !is_reached(reference)).collect(),
-        };
-        names.iter().map(|name| self.explain_absence(name)).collect()
-    }
-
-    fn explain_absence(&self, name: &str) -> Obstacle {
-        if self
-            .cluster
-            .is_some_and(|cluster| !cluster.present().any(|member| member.name.eq_ignore_ascii_case(name)))
-        {
-            return Obstacle::new(name, "no node has this name", "`swarmctl node ls` lists the nodes");
-        }
-        let help = "fix its login, or give the context one with `swarmctl host add USER@HOST`; to skip it, name the hosts to upgrade";
-        Obstacle::new(name, "ssh has not reached this node", help)
+    fn scope(&self) -> Scope<'_> {
+        Scope { hosts: self.hosts, cluster: self.cluster, only: self.only }
     }
 
     /// A version that was installed but has never connected does not count, so a failed upgrade can be undone.
@@ -169,17 +118,7 @@ impl Request<'_> {
         }
         let mut obstacles = requirements::of_package(host, UPGRADE_BYTES);
         obstacles.extend(self.downgrade_obstacle(host, choice.package.version));
-        if !host.facts.login.can_use_socket && host.node.as_ref().is_some_and(|node| node.is_manager) {
-            let cause = format!(
-                "{} is not in the group swarm, and cannot watch this manager's health",
-                host.facts.login.user
-            );
-            obstacles.push(Obstacle::new(
-                host.name(),
-                cause,
-                format!("run `swarmctl host add {}`", host.destination),
-            ));
-        }
+        obstacles.extend(access_obstacle(host));
         if obstacles.is_empty() { Ok(Some(choice)) } else { Err(obstacles) }
     }
 
@@ -207,28 +146,11 @@ impl Request<'_> {
 
     /// `current`: the hosts that have the new build.
     fn health_obstacles(&self, current: &[&Host], repaired: &[&Host]) -> Vec<Obstacle> {
-        const HELP: &str = "fix that first; `swarmctl doctor` shows the cause";
-        let Some(cluster) = self.cluster else {
-            return Vec::from_iter(
-                repaired
-                    .is_empty()
-                    .then(|| Obstacle::new("the cluster", "no manager with a quorum responds", HELP)),
-            );
-        };
-        let is_on = |hosts: &[&Host], member: &Member| {
-            hosts.iter().any(|host| cluster.member_on(host) == Some(member))
-        };
-        let mut found = Vec::new();
-        for member in cluster.present().filter(|member| !is_on(repaired, member)) {
-            if member.is_manager() && !member.is_working_manager() {
-                found.push(Obstacle::new(
-                    &member.name,
-                    "this manager is down, so no other host may restart",
-                    HELP,
-                ));
-            } else if is_on(current, member) && !member.is_ready() {
-                found.push(Obstacle::new(&member.name, "it runs the new build, but is not Ready", HELP));
-            }
+        let mut found = self.scope().quorum_obstacles(repaired);
+        let workers =
+            current.iter().filter_map(|host| self.member_on(host)).filter(|member| !member.is_manager());
+        for member in workers.filter(|member| !member.is_ready() && member.state != NodeState::Disconnected) {
+            found.push(Obstacle::new(&member.name, "it runs the new build, but is not Ready", FIX_FIRST));
         }
         found
     }
@@ -265,26 +187,6 @@ impl Request<'_> {
     }
 }
 
-/// The names of the nodes that are on none of these hosts.
-pub fn unreached_members<'c>(cluster: &'c Cluster, hosts: &[Host]) -> Vec<&'c String> {
-    cluster
-        .present()
-        .filter(|member| cluster.host_of(member, hosts).is_none())
-        .map(|member| &member.name)
-        .collect()
-}
-
-/// Whether this host may restart. The error says why not.
-pub fn check_other_managers(host: &Host, cluster: &Cluster) -> Result<(), String> {
-    match cluster
-        .managers()
-        .find(|manager| !manager.is_working_manager() && cluster.member_on(host) != Some(manager))
-    {
-        Some(down) => Err(format!("the manager {} is not available", down.name)),
-        None => Ok(()),
-    }
-}
-
 /// A host that has failed its checks must meet the same baseline in every later attempt.
 pub fn baseline(host: &Host, working_routes: Vec<String>) -> Baseline {
     let has_docker = host.node.as_ref().is_some_and(|node| node.has_docker);
@@ -293,21 +195,4 @@ pub fn baseline(host: &Host, working_routes: Vec<String>) -> Baseline {
         has_docker,
         routes: working_routes,
     })
-}
-
-/// Whether a restarted daemon works as it did `before`. `cluster` must be read before `now`, so that a current log can match it.
-pub fn check_recovery(before: &Baseline, cluster: &Cluster, now: &NodeInfo) -> Result<(), &'static str> {
-    let member = cluster.member(&now.id).ok_or("the cluster does not list it")?;
-    let applied = now.replica.as_ref().map_or(0, |replica| replica.raft_applied);
-    if now.membership == Membership::Locked {
-        Err("it is locked")
-    } else if now.session_manager.is_empty() || !member.is_ready() {
-        Err("it is not Ready")
-    } else if member.is_manager() && (!member.is_working_manager() || applied < cluster.raft_applied) {
-        Err("its Raft log is not current")
-    } else if !now.has_docker && before.has_docker {
-        Err("it has not connected to Docker")
-    } else {
-        Ok(())
-    }
 }

@@ -133,6 +133,9 @@ pub struct User {
     /// Set exactly for deployers. Since `DEPLOYER_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grants: Option<Arc<Grants>>,
+    /// The log index of the last change of `grants`. Since `USER_UPDATE_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grants_changed: Option<u64>,
 }
 
 impl User {

@@ -10,7 +10,7 @@ use crate::{
     TaskId,
 };
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -50,6 +50,24 @@ pub struct NodeAssignment {
     /// Only for an edge node, while the cluster has HTTP routes. Since `ROUTES_LEVEL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub edge: Option<Arc<EdgeAssignment>>,
+}
+
+impl NodeAssignment {
+    /// The addresses at which the nodes reach each other, outside of any tunnel.
+    pub fn node_addresses(&self) -> BTreeSet<IpAddr> {
+        let of_member = |member: &Member| match &member.tunnel {
+            Some(tunnel) => [tunnel.control_addr, tunnel.outer_addr],
+            None => [
+                member.addr.ip(),
+                member.path_target.as_ref().map_or(member.addr.ip(), |target| target.data_path_addr),
+            ],
+        };
+        self.members
+            .values()
+            .flat_map(of_member)
+            .chain(self.managers.iter().map(|manager| manager.addr.ip()))
+            .collect()
+    }
 }
 
 /// Cluster settings that a worker needs.

@@ -7,7 +7,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 /// The engine connects containers on cluster networks to this one, for outbound traffic. It creates the network when the first
-/// container needs it, unless an operator has done so.
+/// container needs it, unless an operator or swarmd has done so.
 pub const GATEWAY_NETWORK: &str = "docker_gwbridge";
 
 /// The settings of [`GATEWAY_NETWORK`]. A worker stores them.

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 const MAX_GRANTS: usize = 32;
 const MAX_VOLUME_NAME_BYTES: usize = 255;
 
-/// Never changed after the user is created.
+/// The stack is never changed after the user is created.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grants {
     pub stack: String,
@@ -51,9 +51,37 @@ impl Grants {
         }
     }
 
+    /// The result of revoking some grants and adding others. The error is the message for the user.
+    pub fn changed(&self, added: &Self, revoked: &Self) -> Result<Self, String> {
+        let next = Self {
+            stack: self.stack.clone(),
+            exec: added.exec || (self.exec && !revoked.exec),
+            networks: changed_set("network", &self.networks, &added.networks, &revoked.networks)?,
+            ports: changed_set("port", &self.ports, &added.ports, &revoked.ports)?,
+            volumes: changed_set("volume", &self.volumes, &added.volumes, &revoked.volumes)?,
+            hosts: changed_set("host", &self.hosts, &added.hosts, &revoked.hosts)?,
+        };
+        next.check().map(|()| next)
+    }
+
     /// Takes the `stack` field of a record.
     pub fn owns(&self, stack: &Option<Arc<str>>) -> bool {
         stack.as_deref() == Some(self.stack.as_str())
+    }
+}
+
+/// A grant that the user lacks cannot be revoked, because a wider one may still allow the same.
+fn changed_set<T: Ord + Clone + fmt::Display>(
+    kind: &str,
+    granted: &BTreeSet<T>,
+    added: &BTreeSet<T>,
+    revoked: &BTreeSet<T>,
+) -> Result<BTreeSet<T>, String> {
+    match revoked.difference(granted).next() {
+        Some(lacking) => {
+            Err(format!("the user has no grant {kind}={lacking}; `swarmctl user ls` lists the grants"))
+        }
+        None => Ok(granted.difference(revoked).chain(added).cloned().collect()),
     }
 }
 

@@ -18,6 +18,12 @@ pub const SHARES_LEVEL: u32 = 13;
 pub const REUNION_LEVEL: u32 = 13;
 /// The first level at which releases make restore points, stacks are restored as a whole, and the repository is checked.
 pub const RESTORE_POINTS_LEVEL: u32 = 13;
+/// The first level at which the cluster reports its problems to a webhook, and pings a monitor.
+pub const NOTIFICATIONS_LEVEL: u32 = 13;
+/// The first level at which a node can prepare a reboot.
+pub const REBOOT_LEVEL: u32 = 13;
+/// The first level at which the grants of a deployer can be changed.
+pub const USER_UPDATE_LEVEL: u32 = 13;
 
 /// The first level at which the leader carries out releases.
 pub const RELEASE_RUNS_LEVEL: u32 = 12;

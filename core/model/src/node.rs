@@ -24,6 +24,9 @@ pub struct Node {
     /// Since `KEPT_TASKS_LEVEL`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub keeps_stuck_tasks: bool,
+    /// When a reboot was last announced. Changed with `availability`, which is not `Active` meanwhile. Since `REBOOT_LEVEL`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reboot_announced_ms: Option<u64>,
     /// Changed by `node update`.
     pub labels: Labels,
     /// Where other nodes reach its daemon. Changed by the node's own registration.
@@ -85,9 +88,23 @@ impl Node {
         self.tunnel_identity().is_some_and(|own| own.nat_gateway.is_some() && own.addr == self.addr)
     }
 
-    /// Load balancing avoids a drained node.
     pub fn is_drained(&self) -> bool {
         self.availability == Availability::Drain
+    }
+
+    /// True if only its tasks without data leave it. The others stop with the host, and start with it.
+    pub fn prepares_reboot(&self) -> bool {
+        self.reboot_announced_ms.is_some() && !self.is_drained()
+    }
+
+    /// True if tasks are leaving it. Load balancing avoids such a node.
+    pub fn is_vacated(&self) -> bool {
+        self.is_drained() || self.prepares_reboot()
+    }
+
+    /// True if a task that should leave it keeps running while no other node takes it.
+    pub fn keeps_unreplaced_tasks(&self) -> bool {
+        self.keeps_stuck_tasks || self.prepares_reboot()
     }
 
     /// True if it is known to get no assignments. It cannot answer containers that have started since, even if it still gossips.
@@ -115,6 +132,9 @@ pub struct NodeUpdate {
     /// Only together with `Availability::Drain`. Since `KEPT_TASKS_LEVEL`.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub keeps_stuck_tasks: bool,
+    /// Only together with `Availability::Pause` or `Drain`. Since `REBOOT_LEVEL`.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub prepares_reboot: bool,
     #[serde(default)]
     pub labels_add: Labels,
     /// Removed before `labels_add` is added.

@@ -227,6 +227,7 @@ mod tests {
                 is_away: false,
             }),
             keeps_stuck_tasks: false,
+            reboot_announced_ms: None,
             is_cut_off: false,
             tunnel: None,
             announced_stop: false,

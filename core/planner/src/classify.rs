@@ -3,6 +3,7 @@
 use crate::linked::proxy_nodes;
 use crate::lost::{is_confirmed, is_kept, is_stranded};
 use crate::obstacle::mismatch;
+use crate::reboot::leaves_for_reboot;
 use crate::slots::{ServiceView, SlotView};
 use crate::volumes;
 use alloc::collections::BTreeSet;
@@ -174,7 +175,9 @@ pub fn is_evicted(view: &ServiceView<'_>, task: &Task, version: Revision) -> boo
         return true;
     };
     let is_running_job = spec.mode.is_job() && task.status.has_running_container();
-    let is_node_unsuitable = node.is_drained() || mismatch(view.state, spec, node).is_some();
+    let is_node_unsuitable = node.is_drained()
+        || leaves_for_reboot(view.state, view.service, task)
+        || mismatch(view.state, spec, node).is_some();
     !is_running_job && is_node_unsuitable
 }
 

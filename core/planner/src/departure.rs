@@ -16,7 +16,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::vec::Vec;
 use core::cell::LazyCell;
-use swarm_model::{NodeId, Service, ServiceId, StoredSpec, Task, TaskId};
+use swarm_model::{Node, NodeId, Service, ServiceId, StoredSpec, Task, TaskId};
 use swarm_services::declares_site;
 
 /// How far a service has come in leaving a node.
@@ -137,7 +137,7 @@ impl<'v, 'a> Departures<'v, 'a> {
         self.check_sites(old, new)?;
         let is_proxy = self.is_proxy();
         let node = self.view.state.node(&old.node);
-        let keeps_stuck_tasks = node.is_some_and(|node| node.is_drained() && node.keeps_stuck_tasks);
+        let keeps_stuck_tasks = node.is_some_and(Node::keeps_unreplaced_tasks);
         let neighbors = self.neighbors(old);
         let has_proxy = is_proxy || neighbors.iter().any(|(member, _)| member.is_proxy);
         let cannot_leave = |(member, progress): &&(Member<'_>, Progress)| match progress {
@@ -164,7 +164,7 @@ impl<'v, 'a> Departures<'v, 'a> {
     fn check_sites(&mut self, old: &Task, new: &Task) -> Result<(), Blocked> {
         let state = self.view.state;
         let Some(own) = self.members().first().copied() else { return Ok(()) };
-        let Some(node) = state.node(&old.node).filter(|node| !node.is_drained()) else { return Ok(()) };
+        let Some(node) = state.node(&old.node).filter(|node| !node.is_vacated()) else { return Ok(()) };
         let is_pair = |other: &Member<'a>| own.serves(other) || other.serves(&own);
         let is_missing_there =
             |other: &Member<'a>| running(state, other.service).all(|task| task.node != new.node);

@@ -5,6 +5,7 @@ use crate::drain_order::DrainOrder;
 use crate::linked::{Tie, holding_tie};
 use crate::obstacle::{Prospect, WaitCause, Waiting, mismatch, unavailability};
 use crate::presence::Presence;
+use crate::reboot::leaves_for_reboot;
 use crate::slots::{ServiceView, SlotView};
 use crate::steps::Steps;
 use crate::task_result::{TaskResult, is_stuck, task_result};
@@ -100,10 +101,24 @@ pub fn drain_status(
     if node.is_drained() && !Presence::of(state, node, now_ms).is_lost() && !state.is_scheduling_paused() {
         note_last_stops(state, node, &mut slots, now_ms);
     }
+    if node.prepares_reboot() {
+        slots.retain(|_, slot| !stays_for_reboot(state, node, slot));
+    }
     for (key, awaited) in linked_waits {
         note_linked_wait(&mut slots, key, &awaited);
     }
     slots.into_values().collect()
+}
+
+/// A reboot waits for running jobs, and for the tasks that leave.
+fn stays_for_reboot(state: &State, node: &Node, slot: &DrainSlot) -> bool {
+    let Some(service) = state.service(&slot.service) else { return false };
+    let stays = |task: &Task| {
+        let is_running_job = service.spec.mode.is_job() && task.status.has_running_container();
+        task.is_live() && !is_running_job && !leaves_for_reboot(state, service, task)
+    };
+    let mut here = state.tasks_of(&service.id).filter(|task| task.node == node.id && task.slot == slot.slot);
+    here.any(stays) || !(slot.is_on_node || slot.volumes.is_empty() || slot.leaves_volumes)
 }
 
 /// A slot that waits for linked services is stuck if one of them is.
@@ -195,7 +210,7 @@ fn stop_progress(state: &State, node: &Node, task: &Task, now_ms: u64) -> Progre
         (DrainPhase::Moving, "stopping".into())
     } else if state.is_scheduling_paused() {
         scheduling_paused()
-    } else if let Some(service) = state.service(&task.service).filter(|_| !node.is_drained()) {
+    } else if let Some(service) = state.service(&task.service).filter(|_| !node.is_vacated()) {
         (DrainPhase::Moving, forecast(state, service, task).into())
     } else if state.service(&task.service).is_some_and(|service| service.spec.mode.is_job()) {
         (DrainPhase::Moving, "waiting for the job to finish".into())
@@ -265,7 +280,7 @@ impl<'a> ServiceDrain<'a> {
         let new = elsewhere.max_by_key(|task| (task.is_running(), task.created_ms));
         match (old, new.map(|new| self.start_progress(slot, new))) {
             (None, None) => self.placement_progress(slot),
-            (Some(old), None) if old.wanted && self.node.is_drained() && self.has_given_up(slot) => (
+            (Some(old), None) if old.wanted && self.node.is_vacated() && self.has_given_up(slot) => (
                 DrainPhase::Stuck,
                 "keeps running, because its replacement has failed and is not restarted".into(),
             ),
@@ -284,9 +299,9 @@ impl<'a> ServiceDrain<'a> {
     }
 
     fn is_stop_delayed(&self, slot: &SlotView<'a>) -> bool {
-        let waiting = self.waiting.get(&slot.id).filter(|_| self.node.is_drained());
+        let waiting = self.waiting.get(&slot.id).filter(|_| self.node.is_vacated());
         let is_delay = |waiting: &Waiting| waiting.cause.is_delay() && waiting.prospect == Prospect::Soon;
-        self.node.keeps_stuck_tasks
+        self.node.keeps_unreplaced_tasks()
             || waiting.is_some_and(|waiting| waiting.task.is_some() || is_delay(waiting))
     }
 

@@ -12,7 +12,7 @@ use crate::slots::{ServiceView, SlotView};
 use alloc::collections::{BTreeMap, BinaryHeap};
 use alloc::vec::Vec;
 use swarm_model::{NodeId, Revision, SLOTS_LEVEL, Service, ServiceMode, Task};
-use swarm_services::moves_stop_first;
+use swarm_services::{LocalFiles, moves_stop_first};
 use swarm_state::{MAX_MOVES_PER_COMMAND, State};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +38,26 @@ pub fn rebalance<'a>(
     service: &'a Service,
     now_ms: u64,
 ) -> Result<Vec<TaskMove<'a>>, Unmovable> {
+    moves(state, service, now_ms, choose_moves)
+}
+
+/// The moves that take these slots back to the node that they have left for its reboot.
+pub fn moves_back<'a>(
+    state: &'a State,
+    service: &'a Service,
+    slots: &[u32],
+    to: NodeId,
+    now_ms: u64,
+) -> Result<Vec<TaskMove<'a>>, Unmovable> {
+    moves(state, service, now_ms, |view| choose_moves_back(view, slots, to))
+}
+
+fn moves<'a>(
+    state: &'a State,
+    service: &'a Service,
+    now_ms: u64,
+    choose: impl FnOnce(&ServiceView<'a>) -> Vec<TaskMove<'a>>,
+) -> Result<Vec<TaskMove<'a>>, Unmovable> {
     if !matches!(service.spec.mode, ServiceMode::Replicated { .. }) {
         return Err(Unmovable::NotReplicated);
     }
@@ -57,7 +77,15 @@ pub fn rebalance<'a>(
     if has_open_rollout || view.wanted.iter().any(|slot| slot.live().count() > 1) {
         return Err(Unmovable::Unsettled);
     }
-    Ok(choose_moves(&view))
+    Ok(choose(&view))
+}
+
+/// A task that has written files on its new node stays with them.
+fn choose_moves_back<'a>(view: &ServiceView<'a>, slots: &[u32], to: NodeId) -> Vec<TaskMove<'a>> {
+    let is_away = |task: &&Task| slots.contains(&task.slot) && task.node != to && task.is_running();
+    let away = view.wanted.iter().flat_map(SlotView::live).filter(is_away);
+    let movable = away.filter(|task| LocalFiles::of(view.service, task).is_empty());
+    movable.map(|task| TaskMove { task, to }).take(MAX_MOVES_PER_COMMAND).collect()
 }
 
 /// Moves a task from the fullest node to the node that a new task would get, as long as that improves the spread.

@@ -306,7 +306,10 @@ impl<'v, 'a> Replacer<'v, 'a> {
     /// A replica that its drained node keeps anyway is waiting for another node. A note about callers would hide that reason.
     fn may_drop_unreplaced(&mut self, task: &Task) -> bool {
         let node = self.view.state.node(&task.node);
-        let is_kept = node.is_some_and(|node| node.is_drained() && node.keeps_stuck_tasks);
+        if node.is_some_and(|node| node.prepares_reboot()) {
+            return false;
+        }
+        let is_kept = node.is_some_and(|node| node.keeps_unreplaced_tasks());
         if is_kept && !self.view.service.spec.mode.is_global() {
             return self.absent_nodes.check_stop(task, Successor::None).is_ok();
         }

@@ -139,7 +139,7 @@ pub fn strays<'a>(group: &Group<'a>, now_ms: u64) -> Vec<Stray<'a>> {
     let layout = Layout::of(group);
     let Some(home) = layout.home().and_then(|node| state.node(&node)) else { return Vec::new() };
     let is_leaving = |task: &Task| {
-        state.node(&task.node).is_none_or(Node::is_drained) || is_task_lost(state, task, now_ms)
+        state.node(&task.node).is_none_or(Node::is_vacated) || is_task_lost(state, task, now_ms)
     };
     let is_stray = |task: &&Task| {
         task.is_live() && task.is_running() && task.volumes.is_empty() && layout.gives_way(task.node, home.id)

@@ -29,6 +29,7 @@ mod node_removal;
 mod open_requests;
 mod paused;
 mod rebalancing;
+mod reboots;
 mod restore_points;
 mod schedules;
 mod short_programs;

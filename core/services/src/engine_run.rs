@@ -14,7 +14,7 @@ const SIGNAL_BASE: i32 = 128;
 /// An engine, from its start until it stops.
 #[derive(Debug, Clone)]
 pub struct EngineRun {
-    /// Changes with each start of the engine.
+    /// Changes with each start of the engine. The part before a slash changes with each boot of the host.
     pub id: String,
     /// True if the engine leaves its containers running when it stops, and takes them over when it starts.
     pub has_live_restore: bool,
@@ -33,13 +33,17 @@ impl EngineRun {
     }
 
     /// True if a container with this label cannot have survived until this run. It survives a restart only if the engine has live restore
-    /// before and after it.
+    /// before and after it, and never survives a reboot.
     fn has_outlived(&self, label: &str) -> bool {
         match label.strip_suffix(LIVE_RESTORE) {
-            Some(id) => id != self.id && !self.has_live_restore,
+            Some(id) => id != self.id && (!self.has_live_restore || boot_of(id) != boot_of(&self.id)),
             None => label != self.id,
         }
     }
+}
+
+fn boot_of(id: &str) -> Option<&str> {
+    id.split_once('/').map(|(boot, _)| boot)
 }
 
 #[cfg(test)]
@@ -64,5 +68,7 @@ mod tests {
             // The setting can be changed without a restart.
             assert!(!run("1", after).has_outlived(&label), "{before}, then {after}");
         }
+        let label = run("monday/1", true).label();
+        assert_eq!(["monday/2", "tuesday/1"].map(|id| run(id, true).has_outlived(&label)), [false, true]);
     }
 }

@@ -77,6 +77,7 @@ pub use data_changes::{
 pub use data_guard::{
     DirectoryId, FoundSource, FoundVolume, GuardedBind, GuardedMounts, GuardedVolume, SeenData,
 };
+pub use databases::is_database;
 pub use document::{
     AcceptedService, DocumentError, FoundNetwork, ended_backup_warnings, has_same_route_labels, parse_stored,
     read_service, with_host_ips,

@@ -53,11 +53,12 @@ mod wipe;
 pub use apply::capacity::check_service_size;
 pub use apply::{apply, rehearse, slot_in_endpoint_name};
 pub use assigned::AffectedNodes;
-pub use entry::access::{AdmitByToken, Confined, CreateToken, CreateUser};
+pub use entry::access::{AdmitByToken, Confined, CreateToken, CreateUser, UpdateGrants};
 pub use entry::backups::{BackupChange, RestoreStep};
 pub use entry::encryption::{AdvanceEncryption, NoteTunnel};
 pub use entry::gates::{AdvanceHook, HookChange, Promote};
 pub use entry::jobs::{ChangeRun, RunChange};
+pub use entry::notifications::NotificationChange;
 pub use entry::releases::{
     AdvanceRelease, ChangeHistory, CommitRelease, HistoryChange, NewRelease, PlanBasis, ReleasePart, RunStep,
     StageSteps, StagedStep,

@@ -55,7 +55,7 @@ impl State {
         let peer_changed = before.is_some_and(|old| {
             old.hostname != node.hostname
                 || self.vtep(old) != self.vtep(&node)
-                || old.is_drained() != node.is_drained()
+                || old.is_vacated() != node.is_vacated()
                 || old.is_absent() != node.is_absent()
                 || (old.features >= DATA_PATH_LEVEL) != (node.features >= DATA_PATH_LEVEL)
         });

@@ -159,6 +159,7 @@ pub fn update(node: &pb::Node, version: u64, spec: &[u8]) -> Result<pb::UpdateNo
     let new_availability =
         if availability == node.availability() { Availability::Unspecified } else { availability };
     Ok(pb::UpdateNodeRequest {
+        prepares_reboot: false,
         reference: node.id.clone(),
         role: new_role.into(),
         availability: new_availability.into(),

@@ -13,6 +13,7 @@ pub async fn info(daemon: &Daemon) -> pb::InfoResponse {
         version: env!("CARGO_PKG_VERSION").into(),
         hostname: daemon.config.hostname.clone(),
         state_dir: daemon.config.state_dir.display().to_string(),
+        needs_reboot: swarm_worker::needs_reboot(),
         docker_api_socket: daemon
             .config
             .docker_api_socket

@@ -1,6 +1,7 @@
 //! Restores this host's membership when the daemon starts.
 
 use crate::daemon::{Daemon, Phase};
+use crate::node::machine::check_machine;
 use crate::upkeep::become_member;
 use anyhow::Context;
 use std::sync::Arc;
@@ -13,8 +14,13 @@ use swarm_model::Role;
 /// A file of the state directory is damaged or contradicts another one. The daemon then does not start.
 pub async fn resume(daemon: &Arc<Daemon>) -> anyhow::Result<()> {
     if let Some(member) = daemon.state.member()? {
+        if let Some(reason) = check_machine(&daemon.state, &member) {
+            daemon.state.copy_mark().set(&reason).context("cannot mark this host as a copy")?;
+        }
         if member.role == Role::Manager && daemon.state.is_locked()? {
             daemon.set_phase(Phase::Locked(daemon.launcher.start_locked(member).await?));
+        } else if daemon.state.copy_mark().message().is_some() {
+            daemon.set_phase(Phase::Member(daemon.launcher.resume_copy(member).await?));
         } else {
             become_member(daemon, daemon.launcher.resume(member).await?);
         }

@@ -22,6 +22,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use swarm_identity::{Credentials, Dialler};
 use swarm_manager::{Timing, last_known_address};
+use swarm_worker::CopyMark;
 
 /// Timeout for another daemon with this node's identity to answer.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
@@ -39,9 +40,17 @@ pub async fn check_not_a_copy(
     member: Membership,
     credentials: &Credentials,
     timing: Timing,
+    mark: &CopyMark,
 ) -> anyhow::Result<StartingMember> {
     let dialler = Dialler::new(credentials.clone());
-    check_no_duplicate_at(member.advertise, &member, &dialler).await?;
+    if let Err(duplicate) = check_no_duplicate_at(member.advertise, &member, &dialler).await {
+        // The other daemon has the address in these files, so it is the original.
+        mark.set(&format!(
+            "node {} runs at {}, so this host runs on a copy of its files",
+            member.node, member.advertise
+        ))?;
+        return Err(duplicate);
+    }
     let own = member.advertise.to_string();
     let others: Vec<String> = member.seeds().into_iter().filter(|addr| *addr != own).collect();
     match last_known_address(&dialler, &others, &member.listed, timing).await {

@@ -8,6 +8,7 @@ use super::manager_server::{ManagerServer, to_status};
 use super::running::RunningNode;
 use crate::args::Config;
 use crate::host::CurrentNetwork;
+use crate::node::machine::check_machine;
 use crate::process::log::recent_lines;
 use crate::state_dir::StateDir;
 use crate::state_dir::node_json::Membership;
@@ -145,6 +146,15 @@ impl Launcher {
         Ok(RunningNode::new(start.member, start.credentials, worker, server))
     }
 
+    /// Starts only the worker, which stops the tasks that the host has copied, and can leave.
+    pub async fn resume_copy(&self, member: Membership) -> anyhow::Result<Arc<RunningNode>> {
+        let identity = self.state.identity()?.context("this node's certificate is missing")?;
+        let start =
+            Start { member, credentials: Credentials::new(identity)?, data_path_port: Start::UNKNOWN_PORT };
+        let worker = self.start_worker(&start, None).await.map_err(to_error)?;
+        Ok(RunningNode::new(start.member, start.credentials, worker, None))
+    }
+
     /// Updates the stored membership with what has changed while the daemon was stopped.
     async fn refresh_membership(
         &self,
@@ -176,7 +186,7 @@ impl Launcher {
     ) -> anyhow::Result<Membership> {
         let timing = swarm_manager::Timing::remembered_in(&self.state.raft());
         let StartingMember { member, raft_is_outdated } =
-            check_not_a_copy(member, credentials, timing).await?;
+            check_not_a_copy(member, credentials, timing, &self.state.copy_mark()).await?;
         if raft_is_outdated {
             tracing::warn!(
                 "another daemon ran as this manager on a copy of this state directory; rejoining Raft as a new member"
@@ -194,7 +204,10 @@ impl Launcher {
     ) -> Result<WorkerHandle, Status> {
         let worker = self.start_worker(start, server).await?;
         match self.state.set_member(&start.member) {
-            Ok(()) => Ok(worker),
+            Ok(()) => {
+                check_machine(&self.state, &start.member);
+                Ok(worker)
+            }
             Err(error) => {
                 if worker.leave().await.is_err() {
                     worker.shutdown().await;

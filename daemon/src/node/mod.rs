@@ -6,6 +6,7 @@ pub mod fatal;
 pub mod joining;
 pub mod launcher;
 pub mod locked;
+pub mod machine;
 pub mod manager_server;
 mod renewals;
 pub mod running;

@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use swarm_identity::{NodeIdentity, StoreError, UnlockKey};
 use swarm_manager::{StoreKey, followed};
+use swarm_worker::CopyMark;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// This file exists while the host is becoming a member or is leaving.
@@ -51,6 +52,10 @@ impl StateDir {
 
     pub fn worker(&self) -> PathBuf {
         self.path.join("worker")
+    }
+
+    pub fn copy_mark(&self) -> CopyMark {
+        CopyMark::in_dir(&self.worker())
     }
 
     /// # Errors

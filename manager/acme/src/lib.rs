@@ -20,5 +20,5 @@ mod site_check;
 pub use account::{Ca, CaSession};
 pub use certificate::{CertificateInfo, PemError, read_certificate};
 pub use error::{CaError, CaErrorKind};
-pub use https::ping::{check_ping_url, ping};
+pub use https::ping::{check_outside_url, ping, post};
 pub use site_check::{SiteFault, check_site, fetch_challenge};

@@ -160,7 +160,7 @@ fn user_roles_include_lower_ones_but_never_node_methods() {
     };
     let (viewer, operator, admin) = (of(VIEWER), of(OPERATOR), of(ADMIN));
     assert!(viewer.is_subset(&operator) && operator.is_subset(&admin));
-    assert_eq!((viewer.len(), operator.len(), admin.len()), (28, 36, 72));
+    assert_eq!((viewer.len(), operator.len(), admin.len()), (28, 36, 74));
     assert_eq!(allowed(ADMIN), BTreeSet::from(["Ca", "Control", "Streams"]));
     assert!(
         !permits(Method::Issue, ADMIN) && !permits(Method::Renew, ADMIN) && !permits(Method::Propose, ADMIN)
@@ -208,8 +208,17 @@ fn expired_user_and_user_of_old_root_are_rejected_with_the_reason() {
         (1, None, None, Err(Denied::Expired)),
     ] {
         let (name, role) = ("anna".to_owned(), UserRole::Admin);
-        record.1 =
-            Some(User { id, name, role, created_ms: 0, expires_ms, outdated_ms, rotation, grants: None });
+        record.1 = Some(User {
+            id,
+            name,
+            role,
+            created_ms: 0,
+            expires_ms,
+            outdated_ms,
+            rotation,
+            grants: None,
+            grants_changed: None,
+        });
         for method in [Method::ListNodes, Method::WatchEvents, Method::OpenStream] {
             assert_eq!(
                 ask(Caller::User(CallingUser { user: id, cluster: cluster(1) }), method, &record),
@@ -227,6 +236,7 @@ fn user_of_old_root_briefly_reads_only_the_rotations_result() {
     {
         let (name, role, outdated_ms) = ("anna".to_owned(), UserRole::Admin, Some(at_ms));
         record.1 = Some(User {
+            grants_changed: None,
             id,
             name,
             role,
@@ -252,6 +262,7 @@ fn user_without_a_record_may_do_nothing() {
     assert_eq!(removed, Err(Denied::NotAUser { user: id }));
     let role = UserRole::Viewer;
     record.1 = Some(User {
+        grants_changed: None,
         id,
         name: "anna".to_owned(),
         role,

@@ -6,6 +6,7 @@ use crate::replica::StateReplica;
 use serde::Serialize;
 use swarm_model::{Role, escape_json, is_control_character, rfc3339};
 use swarm_os::now_ms;
+use swarm_proto::caller::claimed_person;
 use tonic::transport::server::UdsConnectInfo;
 use tonic::{Code, Request, Status};
 
@@ -16,6 +17,8 @@ const MAX_FIELD_BYTES: usize = 640;
 #[derive(Debug, Clone)]
 pub struct CallerInfo {
     pub who: String,
+    /// The person that a local client says it runs for.
+    pub person: Option<String>,
     pub from: String,
     /// The manager that forwarded the call.
     pub via: Option<String>,
@@ -47,7 +50,7 @@ pub fn local<R>(request: &Request<R>) -> CallerInfo {
         None => "local".to_owned(),
     };
     let from = cred.and_then(|cred| cred.pid()).map_or("local socket".to_owned(), |pid| format!("pid {pid}"));
-    CallerInfo { who, from, via: None, kind: CallerKind::Local }
+    CallerInfo { who, person: claimed_person(request.metadata()), from, via: None, kind: CallerKind::Local }
 }
 
 fn remote<R>(request: &Request<R>, replica: &StateReplica) -> CallerInfo {
@@ -57,11 +60,15 @@ fn remote<R>(request: &Request<R>, replica: &StateReplica) -> CallerInfo {
     match CallOrigin::of(request).ok().and_then(|origin| origin.forwarded) {
         Some(caller) => {
             let via = Some(name(&direct_caller, replica));
-            CallerInfo { who: name(&caller, replica), from, via, kind: kind(&caller) }
+            CallerInfo { who: name(&caller, replica), person: None, from, via, kind: kind(&caller) }
         }
-        None => {
-            CallerInfo { who: name(&direct_caller, replica), from, via: None, kind: kind(&direct_caller) }
-        }
+        None => CallerInfo {
+            who: name(&direct_caller, replica),
+            person: None,
+            from,
+            via: None,
+            kind: kind(&direct_caller),
+        },
     }
 }
 
@@ -122,6 +129,8 @@ pub struct Record {
 struct Line<'a> {
     at: String,
     who: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user: Option<&'a str>,
     from: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     via: Option<&'a str>,
@@ -167,6 +176,7 @@ impl Record {
         let line = Line {
             at: rfc3339(self.at_ms),
             who: cut(&self.who.who),
+            user: self.who.person.as_deref(),
             from: cut(&self.who.from),
             via: self.who.via.as_deref().map(cut),
             method: self.method,

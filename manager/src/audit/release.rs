@@ -34,7 +34,7 @@ impl ReleaseChange {
         };
         let from = format!("release {} of stack {}", release.number, advance.stack);
         Some(Self {
-            who: CallerInfo { who, from, via: None, kind },
+            who: CallerInfo { who, from, person: None, via: None, kind },
             method,
             object: run.steps.get(step)?.name.clone(),
         })

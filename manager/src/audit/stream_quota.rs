@@ -67,7 +67,13 @@ fn repeated_streams_leave_audit_log_to_new_targets_and_callers() {
     use StreamKind::{Command, Forward, Read};
     let (mut quota, start) = (StreamQuota::default(), Instant::now());
     let mut admits = |who: &str, kind: StreamKind, what: &str, now: Instant| {
-        let who = CallerInfo { who: who.into(), from: String::new(), via: None, kind: CallerKind::User };
+        let who = CallerInfo {
+            who: who.into(),
+            from: String::new(),
+            person: None,
+            via: None,
+            kind: CallerKind::User,
+        };
         let (method, what, outcome) = (Method::OpenStream.name(), what.to_owned(), Outcome::Done);
         quota.admits(
             &Record {

@@ -97,6 +97,17 @@ impl AuditSummary for v1::UpdateClusterRequest {
     }
 }
 
+/// The URLs are secrets.
+impl AuditSummary for v1::UpdateNotificationsRequest {
+    fn audit_summary(&self) -> String {
+        let change = |name: &str, url: &Option<String>| {
+            url.as_ref().map(|url| format!("{} the {name}", if url.is_empty() { "remove" } else { "set" }))
+        };
+        let changes = [change("webhook", &self.webhook), change("monitor", &self.monitor)];
+        changes.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    }
+}
+
 /// Leaves out the directory, whose URL can contain a token, and the root, which can contain a key by mistake.
 fn http_settings(change: &v1::HttpSettingsChange) -> String {
     let items = |given: &v1::TextList| list(given.items.iter().map(String::as_str));
@@ -217,6 +228,24 @@ impl AuditSummary for v1::RenewUserRequest {
     }
 }
 
+impl AuditSummary for v1::UpdateUserRequest {
+    fn audit_summary(&self) -> String {
+        let mut summary = format!("user {}", self.reference);
+        for (sign, grants) in [('+', &self.added), ('-', &self.revoked)] {
+            let Some(v1::Grants { stack: _, exec, networks, ports, volumes, hosts }) = grants else {
+                continue;
+            };
+            summary.extend(exec.then(|| format!(" {sign}exec")));
+            for (kind, values) in
+                [("network", networks), ("port", ports), ("volume", volumes), ("host", hosts)]
+            {
+                summary.extend(values.iter().map(|value| format!(" {sign}{}", pair(kind, value))));
+            }
+        }
+        summary
+    }
+}
+
 impl AuditSummary for v1::RemoveUserRequest {
     fn audit_summary(&self) -> String {
         format!("user {}", self.reference)
@@ -242,7 +271,12 @@ impl AuditSummary for v1::UpdateNodeRequest {
         } else {
             format!(" {}", list(removed.iter().map(String::as_str)))
         };
-        format!("node {}{new_role}{availability}{}{removed_labels}", self.reference, pairs(&self.labels_add))
+        let reboot = if self.prepares_reboot { " prepares-reboot" } else { "" };
+        format!(
+            "node {}{new_role}{availability}{reboot}{}{removed_labels}",
+            self.reference,
+            pairs(&self.labels_add)
+        )
     }
 }
 

@@ -18,7 +18,7 @@ fn lines(dir: &Path, name: &str) -> Vec<serde_json::Value> {
 }
 
 fn record(outcome: Outcome, kind: CallerKind) -> Record {
-    let who = CallerInfo { who: "nobody".into(), from: "192.0.2.1".into(), via: None, kind };
+    let who = CallerInfo { who: "nobody".into(), from: "192.0.2.1".into(), person: None, via: None, kind };
     Record {
         at_ms: 1,
         who,

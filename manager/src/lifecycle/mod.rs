@@ -17,8 +17,8 @@ use crate::blobs::BlobStore;
 use crate::config::{ManagerConfig, NewCluster};
 use crate::leader::{
     confirm_logins, drive_all, end_stale_sessions, log_leader_changes, plan_services, record_cut_off_nodes,
-    remove_unused_images, run_backups, run_certificates, run_hand_overs, run_releases, run_rounds,
-    switch_encryption, yield_when_full,
+    remove_unused_images, run_backups, run_certificates, run_hand_overs, run_notifications, run_releases,
+    run_rounds, switch_encryption, yield_when_full,
 };
 use crate::peers::addresses::{Addresses, greet_others};
 use crate::peers::{
@@ -27,7 +27,7 @@ use crate::peers::{
 };
 use crate::recovery::{self, OtherManagers};
 use crate::replica::member_file::{MemberFileError, load_or_make};
-use crate::replica::{StateMachine, StateReplica};
+use crate::replica::{SavedEvents, StateMachine, StateReplica};
 use crate::rpc::ManagerContext;
 use crate::rpc::api::{ControlService, GossipView};
 use crate::rpc::attachments::AttachmentsService;
@@ -126,7 +126,11 @@ impl Manager {
                 awaits_file_check: true,
                 ..RaftConfig::new(load_or_make(&config.dir)?, config.dir.clone(), config.key.clone())
             },
-            StateMachine { replica: replica.clone(), features: config.features },
+            StateMachine {
+                replica: replica.clone(),
+                features: config.features,
+                events: Some(SavedEvents(config.dir.join("events"))),
+            },
             Arc::new(links.clone()),
         )
         .await?;
@@ -170,6 +174,7 @@ impl Manager {
         ctx.tasks.spawn(end_stale_sessions(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(watch_cluster(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(probe_cluster(ctx.clone(), stop.clone()));
+        ctx.tasks.spawn(run_notifications(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(collect_findings(ctx.peers.clone(), ctx.findings.clone(), stop.clone()));
         ctx.tasks.spawn(log_leader_changes(ctx.clone(), stop.clone()));
         ctx.tasks.spawn(epochs::watch_former_managers(ctx.peers.clone(), config.former, stop.clone()));

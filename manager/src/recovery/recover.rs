@@ -14,7 +14,8 @@ use swarm_state::{Snapshot, State};
 pub async fn recover(config: &ManagerConfig, survivor: &Successor) -> Result<PreparedRecovery, RecoverError> {
     let old = raft_config(config, member_file::load_or_make(&config.dir)?);
     let Export { index, term, state, .. } =
-        export(old, StateMachine { replica: Arc::default(), features: config.features }).await?;
+        export(old, StateMachine { replica: Arc::default(), features: config.features, events: None })
+            .await?;
     let snapshot = Snapshot::decode(&state).map_err(|e| RecoverError::State(e.to_string()))?;
     let state = State::from_snapshot(snapshot).map_err(|e| RecoverError::State(e.to_string()))?;
     build_single_manager_raft(

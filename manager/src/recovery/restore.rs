@@ -15,7 +15,7 @@ use swarm_identity::{Credentials, Dialler};
 use swarm_model::{Epoch, Fork, ManagerPeer, Repository, SLOTS_LEVEL, SettingsChange};
 use swarm_os::now_ms;
 use swarm_proto::v1;
-use swarm_state::{BackupChange, Command, Entry, Reply, State};
+use swarm_state::{BackupChange, Command, Entry, NotificationChange, Reply, State};
 
 /// The decrypted contents of a backup.
 pub struct OpenedBackup {
@@ -71,6 +71,9 @@ pub async fn restore(
     // The backups of a drill would pass for those of the real cluster, and push them out.
     if state.backup_settings().repository.is_some() {
         apply_next(&mut state, BackupChange::SetPaused(true).into())?;
+    }
+    if state.active_webhook().is_some() || state.active_monitor().is_some() {
+        apply_next(&mut state, NotificationChange::NoteRestore.into())?;
     }
     let existing =
         ExistingState { index: state.revision(), state, term: backup.made.term, fork: backup.fork };

@@ -109,6 +109,14 @@ impl EventFeed {
         let _ = self.sender.send(FeedItem::Gap);
     }
 
+    pub fn history(&self) -> EventHistory {
+        self.history.lock().clone()
+    }
+
+    pub fn set_history(&self, history: EventHistory) {
+        *self.history.lock() = history;
+    }
+
     pub fn stop(&self) {
         self.stopped.cancel();
     }

@@ -1,11 +1,11 @@
-//! Keeps the latest events in memory, for `events --since`.
+//! Keeps the latest events, for `events --since`.
 //!
 //! Failures of tasks have their own limit, so that a crash loop does not displace the events of services and nodes.
 
 use super::task_failures::TASK;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use swarm_proto::v1::{ClusterEvent, EventHistoryStart};
+use swarm_proto::v1::{ClusterEvent, EventHistoryStart, WatchEventsResponse};
 
 /// The limit applies to the events of tasks, and again to all others.
 const MAX_EVENTS: usize = 1000;
@@ -50,6 +50,23 @@ impl EventHistory {
             self.objects.start_ms = self.objects.start_ms.max(at_ms);
             self.tasks.start_ms = self.tasks.start_ms.max(at_ms);
         }
+    }
+
+    pub fn as_response(&self, since_ms: u64, now_ms: u64) -> WatchEventsResponse {
+        WatchEventsResponse {
+            event: None,
+            history: self.since(since_ms),
+            history_start: Some(self.start(now_ms)),
+        }
+    }
+
+    pub fn from_response(response: WatchEventsResponse) -> Self {
+        let mut history = Self::default();
+        let start = response.history_start.unwrap_or_default();
+        history.objects.start_ms = start.objects_ms;
+        history.tasks.start_ms = start.tasks_ms;
+        response.history.into_iter().for_each(|event| history.push(Arc::new(event)));
+        history
     }
 
     /// The events at or after `since_ms`, in the order of the log.

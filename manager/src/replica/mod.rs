@@ -8,6 +8,7 @@ pub mod member_file;
 mod recent_events;
 mod release_events;
 mod release_status;
+mod saved_events;
 mod service_changes;
 mod session_queue;
 mod session_registry;
@@ -19,6 +20,7 @@ mod task_failures;
 
 pub use event_feed::{FeedItem, Watcher, leader_event};
 pub use release_status::release_status;
+pub use saved_events::SavedEvents;
 pub use session_registry::{EndReason, Outbox};
 pub use session_requests::NotSent;
 pub use state_machine::StateMachine;

@@ -1,6 +1,6 @@
 //! Connects Raft to the replicated state: decodes entries and snapshots, applies them, encodes replies.
 
-use crate::replica::StateReplica;
+use crate::replica::{SavedEvents, StateReplica};
 use std::sync::Arc;
 use swarm_codec::{CodecError, Encoded};
 use swarm_raft::{ReplicatedStateMachine, StateMachineError};
@@ -11,6 +11,7 @@ pub struct StateMachine {
     pub replica: Arc<StateReplica>,
     /// The highest feature level that this manager can read.
     pub features: u32,
+    pub events: Option<SavedEvents>,
 }
 
 impl ReplicatedStateMachine for StateMachine {
@@ -26,14 +27,27 @@ impl ReplicatedStateMachine for StateMachine {
     #[expect(clippy::expect_used, reason = "half a snapshot must never reach the disk")]
     fn snapshot(&self) -> Box<dyn FnOnce() -> Vec<u8> + Send> {
         let snapshot = self.replica.read(State::snapshot);
-        // The state holds only types that can be encoded.
-        Box::new(move || snapshot.encode().expect("the state's own tables can be encoded"))
+        let revision = self.replica.read(State::revision);
+        // The file of events is not encrypted.
+        let is_locked =
+            self.replica.read(|state| state.cluster().is_some_and(|all| all.unlock_key.is_some()));
+        let history = (!is_locked).then(|| self.replica.event_feed().history());
+        let events = self.events.clone();
+        Box::new(move || {
+            events.inspect(|events| events.save(revision, history.as_ref()));
+            // The state holds only types that can be encoded.
+            snapshot.encode().expect("the state's own tables can be encoded")
+        })
     }
 
     fn restore(&mut self, index: u64, bytes: &[u8]) -> Result<(), StateMachineError> {
         let snapshot = Snapshot::decode(bytes).map_err(|e| stop(index, &e))?;
         let state = State::from_snapshot(snapshot).map_err(|e| stop_because(index, &e.to_string()))?;
+        let history = self.events.as_ref().and_then(|events| events.load(state.revision()));
         self.replica.replace(state);
+        if let Some(history) = history {
+            self.replica.event_feed().set_history(history);
+        }
         self.check_cluster_level(index)
     }
 }
@@ -84,7 +98,7 @@ mod tests {
     use swarm_state::Command;
 
     fn machine() -> StateMachine {
-        StateMachine { replica: Arc::default(), features: FEATURE_LEVEL }
+        StateMachine { replica: Arc::default(), features: FEATURE_LEVEL, events: None }
     }
 
     fn entry(command: &str) -> Vec<u8> {

@@ -28,6 +28,7 @@ pub mod survey;
 mod unhealthy_jobs;
 mod unhealthy_releases;
 mod unhealthy_services;
+pub mod webhook;
 
 pub use access_control::{AccessControl, Admitted, Records, calling_node};
 pub use context::{ManagerContext, request_id};

@@ -1355,6 +1355,9 @@ pub struct ReadRouteLogsResponse {
     /// why requests are missing
     #[prost(string, repeated, tag = "3")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// earlier requests may be missing; 0: unknown; since feature level 13
+    #[prost(uint64, tag = "4")]
+    pub complete_since_ns: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RouteLogFilter {
@@ -1467,6 +1470,9 @@ pub struct EdgeLog {
     pub has_old_proxy: bool,
     #[prost(bool, tag = "6")]
     pub has_silent_proxy: bool,
+    /// as in ReadRouteLogsResponse
+    #[prost(uint64, tag = "7")]
+    pub complete_since_ns: u64,
 }
 /// At most 50 routes, each by host and path. A route that does not exist, or that the caller may not see, is left out.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3761,6 +3767,9 @@ pub struct Findings {
     /// only for `examine`, newest first; since feature level 12
     #[prost(message, repeated, tag = "2")]
     pub kept_volumes: ::prost::alloc::vec::Vec<KeptVolume>,
+    /// only for `examine`; since feature level 13
+    #[prost(bool, tag = "3")]
+    pub needs_reboot: bool,
 }
 /// An anonymous volume that no task uses, and that its node keeps because containers wrote to it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5438,6 +5447,24 @@ pub struct RenewUserRequest {
     #[prost(string, tag = "4")]
     pub request_id: ::prost::alloc::string::String,
 }
+/// The stack of both grants is ignored.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateUserRequest {
+    /// name or full id
+    #[prost(string, tag = "1")]
+    pub reference: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub added: ::core::option::Option<Grants>,
+    #[prost(message, optional, tag = "3")]
+    pub revoked: ::core::option::Option<Grants>,
+    #[prost(string, tag = "4")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateUserResponse {
+    #[prost(message, optional, tag = "1")]
+    pub user: ::core::option::Option<User>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListUsersRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6134,6 +6161,8 @@ pub struct GetDrainRequest {
     pub checks_removal: bool,
     #[prost(bool, tag = "4")]
     pub checks_promotion: bool,
+    #[prost(bool, tag = "5")]
+    pub checks_reboot: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrainSlotRef {
@@ -6148,7 +6177,7 @@ pub struct GetDrainResponse {
     pub node: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub hostname: ::prost::alloc::string::String,
-    /// the node's availability is `drain`
+    /// the node's availability is `drain`, or it prepares a reboot
     #[prost(bool, tag = "3")]
     pub is_drained: bool,
     #[prost(message, repeated, tag = "4")]
@@ -6159,6 +6188,9 @@ pub struct GetDrainResponse {
     /// only for `checks_promotion`: a service or site depends on its role; since feature level 12
     #[prost(bool, optional, tag = "6")]
     pub must_stay_worker: ::core::option::Option<bool>,
+    /// only for `checks_reboot`; since feature level 13
+    #[prost(message, optional, tag = "7")]
+    pub reboot: ::core::option::Option<RebootCheck>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemovalCheck {
@@ -6191,6 +6223,34 @@ pub struct DrainSlot {
     #[prost(bool, tag = "10")]
     pub stays_with_linked: bool,
 }
+/// Since feature level 13.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RebootCheck {
+    /// those that run on the node, except jobs
+    #[prost(message, repeated, tag = "1")]
+    pub tasks: ::prost::alloc::vec::Vec<RebootTask>,
+    /// work that a reboot would break, as in "release 3 of stack shop"
+    #[prost(string, repeated, tag = "2")]
+    pub awaited: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// core/planner/src/reboot.rs describes the fields.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RebootTask {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub service_name: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub slot: u32,
+    #[prost(enumeration = "RebootFate", tag = "4")]
+    pub fate: i32,
+    #[prost(string, tag = "5")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "6")]
+    pub stop_rank: u32,
+    #[prost(bool, tag = "7")]
+    pub is_running: bool,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum DrainPhase {
@@ -6219,6 +6279,61 @@ impl DrainPhase {
             _ => None,
         }
     }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RebootFate {
+    Stays = 0,
+    Moves = 1,
+    IsCovered = 2,
+    Ends = 3,
+}
+impl RebootFate {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Stays => "REBOOT_FATE_STAYS",
+            Self::Moves => "REBOOT_FATE_MOVES",
+            Self::IsCovered => "REBOOT_FATE_IS_COVERED",
+            Self::Ends => "REBOOT_FATE_ENDS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REBOOT_FATE_STAYS" => Some(Self::Stays),
+            "REBOOT_FATE_MOVES" => Some(Self::Moves),
+            "REBOOT_FATE_IS_COVERED" => Some(Self::IsCovered),
+            "REBOOT_FATE_ENDS" => Some(Self::Ends),
+            _ => None,
+        }
+    }
+}
+/// An absent URL stays as it is, and an empty one is removed. The manager calls a new URL, and stores nothing if that fails.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateNotificationsRequest {
+    #[prost(string, optional, tag = "1")]
+    pub webhook: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "2")]
+    pub monitor: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, tag = "15")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateNotificationsResponse {
+    #[prost(string, repeated, tag = "1")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The URLs are secrets, so no response has them.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NotificationOverview {
+    #[prost(bool, tag = "1")]
+    pub has_webhook: bool,
+    #[prost(bool, tag = "2")]
+    pub has_monitor: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPoliciesRequest {}
@@ -7188,6 +7303,9 @@ pub struct GetClusterResponse {
     /// what `findings` does not cover at the moment, such as "2 sites"
     #[prost(string, repeated, tag = "16")]
     pub unchecked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// absent for a deployer; since feature level 13
+    #[prost(message, optional, tag = "17")]
+    pub notifications: ::core::option::Option<NotificationOverview>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Quorum {
@@ -7375,6 +7493,11 @@ pub struct UpdateNodeRequest {
     /// with `drain`: a task that no other node can take keeps running; since feature level 12
     #[prost(bool, tag = "8")]
     pub keeps_stuck_tasks: bool,
+    /// With `pause` or `drain`: the host is about to reboot. Its tasks without data leave, and its absence raises no alarm for a while.
+    ///
+    /// since feature level 13
+    #[prost(bool, tag = "9")]
+    pub prepares_reboot: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpdateNodeResponse {
@@ -7828,8 +7951,18 @@ pub struct RebalanceServiceRequest {
     pub reference: ::prost::alloc::string::String,
     #[prost(bool, tag = "2")]
     pub dry_run: bool,
+    /// these moves replace those that even out the service; since feature level 13
+    #[prost(message, optional, tag = "3")]
+    pub slot_return: ::core::option::Option<SlotReturn>,
     #[prost(string, tag = "15")]
     pub request_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SlotReturn {
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(uint32, repeated, tag = "2")]
+    pub slots: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RebalanceServiceResponse {
@@ -7850,6 +7983,9 @@ pub struct TaskMove {
     pub to_hostname: ::prost::alloc::string::String,
     #[prost(string, tag = "5")]
     pub to_node: ::prost::alloc::string::String,
+    /// an earlier request has begun it; since feature level 13
+    #[prost(bool, tag = "6")]
+    pub is_under_way: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceUpdate {
@@ -8656,6 +8792,30 @@ pub mod control_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("swarm.v1.Control", "UpdateCluster"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn update_notifications(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateNotificationsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateNotificationsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/UpdateNotifications",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "UpdateNotifications"));
             self.inner.unary(req, path, codec).await
         }
         /// Begins to replace the root CA. GetClusterResponse shows the progress.
@@ -10136,6 +10296,31 @@ pub mod control_client {
                 .insert(GrpcMethod::new("swarm.v1.Control", "RenewUser"));
             self.inner.unary(req, path, codec).await
         }
+        /// Changes what a deployer may use. Since feature level 13.
+        pub async fn update_user(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateUserRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateUserResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/swarm.v1.Control/UpdateUser",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("swarm.v1.Control", "UpdateUser"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn list_users(
             &mut self,
             request: impl tonic::IntoRequest<super::ListUsersRequest>,
@@ -10296,6 +10481,13 @@ pub mod control_server {
             request: tonic::Request<super::UpdateClusterRequest>,
         ) -> std::result::Result<
             tonic::Response<super::UpdateClusterResponse>,
+            tonic::Status,
+        >;
+        async fn update_notifications(
+            &self,
+            request: tonic::Request<super::UpdateNotificationsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateNotificationsResponse>,
             tonic::Status,
         >;
         /// Begins to replace the root CA. GetClusterResponse shows the progress.
@@ -10744,6 +10936,14 @@ pub mod control_server {
             tonic::Response<super::CreateUserResponse>,
             tonic::Status,
         >;
+        /// Changes what a deployer may use. Since feature level 13.
+        async fn update_user(
+            &self,
+            request: tonic::Request<super::UpdateUserRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateUserResponse>,
+            tonic::Status,
+        >;
         async fn list_users(
             &self,
             request: tonic::Request<super::ListUsersRequest>,
@@ -11024,6 +11224,51 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = UpdateClusterSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/swarm.v1.Control/UpdateNotifications" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateNotificationsSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::UpdateNotificationsRequest>
+                    for UpdateNotificationsSvc<T> {
+                        type Response = super::UpdateNotificationsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UpdateNotificationsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::update_notifications(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateNotificationsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -13769,6 +14014,51 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
+                "/swarm.v1.Control/UpdateUser" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateUserSvc<T: Control>(pub Arc<T>);
+                    impl<
+                        T: Control,
+                    > tonic::server::UnaryService<super::UpdateUserRequest>
+                    for UpdateUserSvc<T> {
+                        type Response = super::UpdateUserResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UpdateUserRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Control>::update_user(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateUserSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/swarm.v1.Control/ListUsers" => {
                     #[allow(non_camel_case_types)]
                     struct ListUsersSvc<T: Control>(pub Arc<T>);
@@ -16439,6 +16729,9 @@ pub struct InfoResponse {
     /// where this daemon serves Docker's API; empty: nowhere, or an older release
     #[prost(string, tag = "41")]
     pub docker_api_socket: ::prost::alloc::string::String,
+    /// an update takes effect only after a reboot of the host; since feature level 13
+    #[prost(bool, tag = "42")]
+    pub needs_reboot: bool,
 }
 /// State of the encryption between this node and another one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

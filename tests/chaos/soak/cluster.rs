@@ -14,6 +14,7 @@ use swarm_tests::http::Site;
 use swarm_tests::pebble::Pebble;
 use swarm_tests::project::Project;
 use swarm_tests::regions::RegionLink;
+use swarm_tests::webhook::Webhook;
 use swarm_tests::{World, eventually, view};
 
 const MANAGERS: usize = 3;
@@ -38,6 +39,7 @@ pub struct Cluster<'w> {
     pub terminals: [Project<'w>; 2],
     /// The terminal of the checks.
     pub observer: Project<'w>,
+    pub webhook: Webhook,
     _builder: Engine<'w>,
 }
 
@@ -62,7 +64,10 @@ impl<'w> Cluster<'w> {
         first.ctl(&format!("update {SETTINGS}"))?.ok()?;
         Repository::directory(world)?.configure(first)?;
         create_user(world)?;
+        let webhook = Webhook::start(world)?;
+        first.ctl(&format!("update --notify {}", webhook.url))?.ok()?;
         Ok(Self {
+            webhook,
             world,
             servers,
             sites: hosts.iter().map(|host| ca.site(SITE, host)).collect::<Result<_>>()?,

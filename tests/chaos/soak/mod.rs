@@ -3,6 +3,7 @@
 //! In each round, the operator does one or two things at once, and a fault may strike. The cluster must then converge, so that a
 //! problem belongs to one round. A seed fixes the rounds, but not the timing within them. `tests/README.md` lists the checks.
 
+mod alarms;
 mod cluster;
 mod exceptions;
 mod growth;
@@ -83,7 +84,11 @@ fn play(mut soak: Soak<'_, '_>, journal: &Journal, settings: &Settings) -> Resul
     }
     ensure!(played > 0, "no round was played");
     journal.say(&format!("{played} rounds; the database has {} acknowledged rows", soak.orders.count()));
-    soak.growth.check()
+    journal.check(soak.growth.check());
+    match settings.only.is_empty() {
+        true => soak.have_long_outage(),
+        false => Ok(()),
+    }
 }
 
 fn under_load(

@@ -141,6 +141,8 @@ fn fault(rng: &mut Rng) -> Fault {
     let longest = one_of(rng, &[3, 15, 15, 45]);
     let lasts =
         if harm == Harm::Pause { Duration::from_secs(1) + up_to(rng, 19) } else { up_to(rng, longest) };
+    // Somebody has to be told of these.
+    let lasts = if harm == Harm::Reboot && longest > 15 { lasts + Duration::from_secs(60) } else { lasts };
     Fault { harm, victim, lasts }
 }
 

@@ -66,6 +66,13 @@ impl History {
         self.0.values().find(|(release, _)| release.message == message)
     }
 
+    pub fn with_result(&self, result: Outcome) -> impl Iterator<Item = u32> {
+        self.0
+            .values()
+            .filter(move |(release, _)| release.result == result)
+            .map(|(release, _)| release.number)
+    }
+
     pub fn latest(&self) -> Result<&(Release, Source)> {
         self.0.values().next_back().context("the history is empty")
     }

@@ -1,5 +1,6 @@
 //! Plays one round after another: the actions and the fault, the operator's repair, and the checks.
 
+use super::alarms::Alarms;
 use super::cluster::{Cluster, SERVERS};
 use super::exceptions::{Circumstances, Strike, check_none_failed};
 use super::growth::Growth;
@@ -30,6 +31,7 @@ pub struct Soak<'a, 'w> {
     source: Mutex<Source>,
     situation: Situation,
     history: History,
+    alarms: Alarms<'a>,
     pub orders: Orders,
     pub growth: Growth,
 }
@@ -49,6 +51,7 @@ impl<'a, 'w> Soak<'a, 'w> {
             source: Mutex::default(),
             situation: Situation { spared, ..Situation::default() },
             history: History::default(),
+            alarms: Alarms::new(&cluster.webhook),
             orders: Orders::default(),
             growth: Growth::default(),
         };
@@ -79,6 +82,22 @@ impl<'a, 'w> Soak<'a, 'w> {
         eventually("the former data is deleted", || self.cluster.remove_former_data())?;
         self.growth.measure(self.cluster, self.situation.spared)?;
         self.look_around()
+    }
+
+    /// A short run may have had none by chance. It comes last, because it may hit the server whose growth is measured.
+    pub fn have_long_outage(&mut self) -> Result<()> {
+        if self.alarms.long_outages > 0 {
+            return Ok(());
+        }
+        self.situation.spared = 1 + self.situation.database % SERVERS;
+        let fault = Fault { harm: Harm::Reboot, victim: Victim::Database, lasts: Duration::from_secs(70) };
+        self.play(&Round {
+            actions: Vec::new(),
+            fault: Some(At(Duration::ZERO, fault)),
+            repairs_by_rollback: false,
+        })?;
+        ensure!(self.alarms.long_outages > 0, "the loss of the database's server has caused no outage");
+        Ok(())
     }
 
     /// Puts what an operator would look at into the journal.
@@ -214,6 +233,9 @@ impl<'a, 'w> Soak<'a, 'w> {
                 (Err(_), None) => "requests that failed without a reason".to_owned(),
             });
         }
+        let has_failed = commands.iter().any(|command| command.output.code != 0);
+        let is_disturbed = circumstances.strike.is_some() || circumstances.has_stopped_database || has_failed;
+        self.alarms.judge(&self.history, &requests, is_disturbed, self.journal);
         requests.retain(|request| circumstances.is_judged(request));
         self.journal.check(check_none_failed(&requests));
         self.journal.check(self.history.check_editions(commands, &requests));

@@ -7,6 +7,7 @@ use crate::code;
 use anyhow::{Result, ensure};
 use std::fs;
 use std::time::Duration;
+use swarm_health::commands;
 use swarm_tests::docker::{Engine, add_http_echo};
 use swarm_tests::http::Site;
 use swarm_tests::http_load::Load;
@@ -21,6 +22,13 @@ const STACK: &str = "services: {web: {build: ., x-ports: ['shop.example.test:800
                      deploy: {replicas: 3, placement: {max_replicas_per_node: 1}}}}";
 const IS_MEMBER: &str = "test -e /var/lib/swarmd/node.json";
 const HAS_TUNNELS: &str = "swarmctl info | grep -c 'encrypted and verified' | grep -x 3";
+/// These servers cannot boot again. So a reboot only ends the logins, empties a part of /run, and restarts Docker and the daemon.
+const SYSTEMCTL: &str = r#"#!/bin/sh
+[ "$1" = reboot ] || exec /usr/bin/systemctl "$@"
+echo >>/var/log/boots
+rm -f /run/reboot-required /run/swarmd-host.reboot
+pkill -f "^sshd.*@"
+systemctl restart docker swarmd"#;
 const IS_DRAINED: &str = "swarmctl node ls | grep Drain";
 
 mod alone {
@@ -52,7 +60,9 @@ mod alone {
             run_script(laptop, first_release)?;
             upgrade_and_go_back(w, laptop)?;
             load.ensure_no_loss("host upgrade")?;
-            load_on_new_host.ensure_no_loss("host rm or upgrade")?;
+            reboot(w, laptop)?;
+            load.ensure_no_loss("host reboot")?;
+            load_on_new_host.ensure_no_loss("host rm, upgrade or reboot")?;
             eventually("doctor finds nothing", || laptop.ctl("doctor")?.ok()).map(drop)
         });
     }
@@ -87,7 +97,7 @@ fn deploy(w: &World, laptop: &Project, pebble: &Pebble) -> Result<()> {
     laptop.write("compose.yml", STACK)?;
     laptop.ctl("stack deploy shop")?.ok()?;
     let history = laptop.ctl("stack history shop")?.ok()?;
-    ensure!(history.contains("admin"), "{history}");
+    ensure!(history.contains(" as admin ("), "{history}");
     laptop.ctl("update --edge-constraint node.hostname==h2")?.ok()?;
     laptop
         .ctl("host rm --yes h2")?
@@ -177,6 +187,38 @@ fn upgrade_and_go_back(w: &World, laptop: &Project) -> Result<()> {
     ensure!(of_servers(running_build)? == old_builds, "the first build does not run again");
     ensure!(of_servers(containers)? == old_containers, "a container was replaced");
     Ok(())
+}
+
+fn reboot(w: &World, laptop: &Project) -> Result<()> {
+    laptop.ctl("service update --replicas-max-per-node 0 shop_web")?.ok()?;
+    let servers = &w.hosts()[1..4];
+    for server in servers {
+        server
+            .sh(&format!(
+                "echo '{SYSTEMCTL}' >/usr/local/sbin/systemctl; chmod +x /usr/local/sbin/systemctl"
+            ))?
+            .ok()?;
+    }
+    let ctl = |command: String| command.replace("swarmctl ", "") + " --yes";
+    let command = ctl(commands::reboot_hosts_if_needed());
+    for server in &servers[1..] {
+        server.sh("touch /run/reboot-required")?.ok()?;
+    }
+    let notes = laptop.ctl("doctor")?.stderr;
+    ensure!(notes.contains("updates on h3 and h4 wait for a reboot"), "{notes}");
+    interrupt(laptop, &command, w.host(4), "test -e /var/log/boots")?;
+    eventually("the reboot is finished", || laptop.ctl(&ctl(commands::reboot_host("h4")))?.ok())?;
+    laptop.ctl(&command)?.ok()?;
+    let of_servers =
+        |script| servers.iter().map(|server| server.sh(script)?.ok()).collect::<Result<Vec<_>>>();
+    let boots = of_servers("cat /var/log/boots 2>/dev/null | wc -l")?;
+    ensure!(boots == ["0", "1", "1"], "{boots:?}");
+    ensure_nodes(laptop, &["h2", "h3", "h4"], &[])?;
+    eventually("each host has its task", || {
+        let tasks = of_servers("docker ps -q | wc -l")?;
+        ensure!(tasks == ["1"; 3], "{tasks:?}");
+        Ok(())
+    })
 }
 
 fn running_build(server: &Host) -> Result<String> {

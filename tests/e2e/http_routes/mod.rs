@@ -6,6 +6,7 @@ mod encryption;
 mod faults;
 mod logins;
 mod main_path;
+mod notifications;
 mod open_requests;
 mod request_log;
 mod traffic;

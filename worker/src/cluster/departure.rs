@@ -11,7 +11,7 @@ use tokio::sync::watch;
 /// Why this node runs no tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Departure {
-    /// A manager has said that this node is not a member.
+    /// A manager has said that this node is not a member, or the host has a [`CopyMark`].
     Removed,
     /// `leave` has begun.
     Leaving,
@@ -20,20 +20,48 @@ pub(crate) enum Departure {
 const LEAVING: &str = "leaving\n";
 const REMOVED: &str = "removed\n";
 
+/// Says that this host runs on a copy of another node's files, and why. Such a host never contacts the cluster again, so it does not
+/// take the node's place when the original is down. `swarmctl host add` knows the file too.
+pub struct CopyMark(PathBuf);
+
+impl CopyMark {
+    /// `dir` is the worker's directory.
+    pub fn in_dir(dir: &Path) -> Self {
+        Self(dir.join("copy"))
+    }
+
+    pub fn set(&self, reason: &str) -> io::Result<()> {
+        write_durably(&self.0, reason)
+    }
+
+    /// The reason with the next steps. `None` if this host is no copy.
+    pub fn message(&self) -> Option<String> {
+        let reason = fs::read_to_string(&self.0).ok()?;
+        Some(format!(
+            "{}; it runs no tasks until `swarmctl host add` has reset it, or `swarmctl leave --force`. If it is the only host of that node, \
+             delete {} and restart swarmd",
+            reason.trim(),
+            self.0.display()
+        ))
+    }
+}
+
 pub(crate) struct DepartureRecord {
     file: PathBuf,
+    copy_mark: CopyMark,
     current: watch::Sender<Option<Departure>>,
 }
 
 impl DepartureRecord {
     /// Unknown contents count as a removal, which the next assignment clears if it is wrong.
     pub(crate) fn load(file: PathBuf) -> Self {
+        let copy_mark = CopyMark::in_dir(file.parent().unwrap_or(&file));
         let current = match fs::read(&file) {
             Ok(contents) if contents == LEAVING.as_bytes() => Some(Departure::Leaving),
-            Err(e) if e.kind() == ErrorKind::NotFound => None,
+            Err(e) if e.kind() == ErrorKind::NotFound => copy_mark.message().map(|_| Departure::Removed),
             Ok(_) | Err(_) => Some(Departure::Removed),
         };
-        Self { file, current: watch::Sender::new(current) }
+        Self { file, copy_mark, current: watch::Sender::new(current) }
     }
 
     pub(crate) fn get(&self) -> Option<Departure> {
@@ -64,6 +92,18 @@ impl DepartureRecord {
             }
             is_new
         });
+    }
+
+    pub(crate) fn note_copy(&self, reason: &str) {
+        tracing::warn!("{reason}; stopping its tasks");
+        if let Err(e) = self.copy_mark.set(reason) {
+            tracing::warn!("cannot mark this host as a copy: {e}");
+        }
+        self.current.send_modify(|current| *current = current.or(Some(Departure::Removed)));
+    }
+
+    pub(crate) fn copy_message(&self) -> Option<String> {
+        self.copy_mark.message()
     }
 
     /// Clears a removal, because a manager has sent an assignment. A backup from before the removal makes the node a member again.

@@ -8,6 +8,7 @@ mod host_usage;
 pub mod membership;
 pub mod misconfigurations;
 mod policy_counts;
+pub mod reboot;
 pub mod requests;
 pub mod status;
 pub mod trace;

@@ -140,5 +140,5 @@ async fn examine(worker: &WorkerContext, within: Duration) -> v1::Findings {
     let now_ms = now_ms();
     let missing = unfinished.into_iter().map(|area| unfinished_check(&worker.health.node, area));
     findings.extend(missing.map(|finding| Finding { since_ms: now_ms, ..finding }));
-    v1::Findings { kept_volumes, ..v1::Findings::new(&findings) }
+    v1::Findings { kept_volumes, needs_reboot: super::reboot::needs_reboot(), ..v1::Findings::new(&findings) }
 }

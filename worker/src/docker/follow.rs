@@ -12,7 +12,7 @@ use super::restarts::{EngineApi, Restarts};
 use super::retry_pause::RetryPause;
 use super::swarm_leave::{SwarmLeave, remove_attachable};
 use super::transport::DockerError;
-use super::{DRIVER, RECHECK, RETRY, macvlan, offers, reconnect, standby};
+use super::{DRIVER, RECHECK, RETRY, gateway, macvlan, offers, reconnect, standby};
 use crate::cluster::task_board::find_shares;
 use crate::context::WorkerContext;
 use crate::context::engine_setup::EngineSetup;
@@ -208,7 +208,14 @@ impl Follower<'_> {
         let (usable, unusable): (Vec<&Network>, Vec<&Network>) =
             wanted.iter().partition(|n| !n.spec.encrypted || lacks_esp.is_none());
         let existing = remove_attachable(&self.docker, existing).await?;
-        self.host.engine.set_setup(EngineSetup::new(&self.docker, &info, &existing, &usable));
+        let setup = EngineSetup::new(&self.docker, &info, &existing, &usable);
+        // It comes before the networks whose containers would make the engine create it.
+        if let Some(request) = gateway::request(self.host, &setup).filter(|_| !usable.is_empty())
+            && let Err(e) = self.docker.create_network(&request).await
+        {
+            tracing::warn!("cannot create the network {}: {e}", request.name);
+        }
+        self.host.engine.set_setup(setup);
         let Plan { remove, mut create, replace, taken } = plan(&usable, &macvlans, &existing);
         let has_networks = create.iter().any(|request| request.driver == DRIVER)
             || existing.iter().any(|network| network.driver == DRIVER);

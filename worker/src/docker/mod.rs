@@ -9,6 +9,7 @@ mod call;
 mod containers;
 mod dns_setting;
 mod follow;
+mod gateway;
 mod handler;
 mod health;
 mod labels;

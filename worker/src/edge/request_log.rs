@@ -54,6 +54,7 @@ fn merge(query: &LogQuery, responses: Vec<ProxyResponse>) -> v1::EdgeLog {
             Some(Ok(page)) => {
                 cursor.positions.insert(page.proxy, page.position);
                 log.has_gap |= page.has_gap;
+                log.complete_since_ns = log.complete_since_ns.max(page.complete_since_ns);
                 requests.extend(page.requests);
             }
             Some(Err(ControlError::Rejected(_))) => log.has_old_proxy = true,

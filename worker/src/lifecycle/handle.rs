@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use swarm_kernel::FastPathTraffic;
 use swarm_model::{Lineage, NodeId, Purpose, Role, SandboxId};
+use swarm_proto::LeaveNotice;
 use swarm_proto::v1;
 use swarm_proxy::ResponseCount;
 use tokio::sync::watch;
@@ -316,8 +317,10 @@ impl WorkerHandle {
                 tracing::warn!(%error, "virtual IP rules may be left in namespaces");
             }
             shutdown.session.cancel();
-            let (leave_notice, reason) =
-                leave::outcome_of_answer(host.cluster.calls.leave(LEAVE_DEADLINE).await);
+            let (leave_notice, reason) = match host.cluster.departure.copy_message() {
+                Some(_) => (LeaveNotice::NotOurs, "this host runs on a copy of another node's files".into()),
+                None => leave::outcome_of_answer(host.cluster.calls.leave(LEAVE_DEADLINE).await),
+            };
             if !reason.is_empty() {
                 tracing::warn!("leaving the cluster without confirmation from a manager: {reason}");
             }

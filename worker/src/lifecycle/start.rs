@@ -2,6 +2,7 @@
 
 use super::handle::WorkerHandle;
 use super::shutdown::Shutdown;
+use crate::CopyMark;
 use crate::cluster::assignment::{self, Assignments};
 use crate::cluster::departure::DepartureRecord;
 use crate::cluster::dial::Dial;
@@ -59,7 +60,9 @@ impl Worker {
                 task_specs: config.task_specs_file(),
             };
             let (file, assigned) = assignment::load(&files, config.is_locked);
-            let assignments = Arc::new(Assignments::new(config.node, assigned));
+            // With the node's assignment, a copy would gossip and open tunnels in the node's name.
+            let is_copy = CopyMark::in_dir(&config.state_dir.join("worker")).message().is_some();
+            let assignments = Arc::new(Assignments::new(config.node, assigned.filter(|_| !is_copy)));
             let tasks = BackgroundTasks::new();
             let kernel = start_kernel(&config, &store, &tasks).await?;
             let cluster = link_cluster(&config, dial, assignments.clone());

@@ -29,10 +29,17 @@ const HURRY: Duration = Duration::from_millis(50);
 
 pub(crate) async fn keep_tunnels(host: Arc<WorkerContext>) {
     let mut wanted = host.kernel.tunnels.wanted.subscribe();
+    let mut departures = host.cluster.departure.watch();
     loop {
         let current = wanted.borrow_and_update().clone();
         match current {
-            WantedTunnels::On(target) => Keeper::new(host.clone(), target).run(&mut wanted).await,
+            WantedTunnels::On(target) => tokio::select! {
+                () = Keeper::new(host.clone(), target).run(&mut wanted) => {}
+                // The peers would send the original's packets to whoever has used its key last.
+                true = async { departures.wait_for(|_| host.cluster.departure.copy_message().is_some()).await.is_ok() } => {
+                    return drop(remove_from_kernel(host.clone()).await);
+                }
+            },
             WantedTunnels::Off if !turn_off(&host).await => sleep(AUDIT_INTERVAL).await,
             WantedTunnels::Off | WantedTunnels::Unknown => drop(wanted.changed().await),
         }

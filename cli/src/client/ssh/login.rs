@@ -55,16 +55,26 @@ pub struct SshProcess {
 impl Login {
     /// Returns once `command` has printed the marker, on a line of its own and after an empty one.
     pub async fn start(destination: &SshDestination, command: &str, marker: &str) -> Result<Self, CliError> {
-        let mut login = Self::spawn(destination, command).await?;
+        let mut login = Self::spawn(destination, command, &[]).await?;
         login.await_marker(marker).await?;
         Ok(login)
     }
 
-    async fn spawn(destination: &SshDestination, command: &str) -> Result<Self, CliError> {
+    /// `more`: further options for ssh.
+    pub(super) async fn spawn(
+        destination: &SshDestination,
+        command: &str,
+        more: &[&str],
+    ) -> Result<Self, CliError> {
         let mut ssh = Command::new("sh");
         // Ctrl-C must not end the connection, because some commands then still talk to the cluster.
         ssh.args(["-c", r#"trap "" INT QUIT; exec ssh "$@""#, "ssh", "-T"]);
-        ssh.args(options(&configuration(destination).await?).iter().map(|option| format!("-o{option}")));
+        ssh.args(
+            options(&configuration(destination).await?)
+                .iter()
+                .chain(more)
+                .map(|option| format!("-o{option}")),
+        );
         ssh.args(arguments(destination)).arg(command);
         let mut child = ssh
             .stdin(Stdio::piped())
@@ -89,9 +99,9 @@ impl Login {
     pub async fn await_marker(&mut self, marker: &str) -> Result<(), CliError> {
         let destination = self.process.destination.clone();
         let messages = self.process.messages.clone();
-        let mut arrival = pin!(self.read_until(marker, MAX_STRAY_BYTES));
+        let mut arrival = pin!(self.skip_greeting(marker));
         if let Ok(result) = timeout(SLOW_LOGIN, &mut arrival).await {
-            return result.map(drop);
+            return result;
         }
         let has_terminal = std::fs::File::open("/dev/tty").is_ok();
         if has_terminal && !IS_UNATTENDED.load(Relaxed) {
@@ -100,19 +110,35 @@ impl Login {
             }
         }
         match timeout(if has_terminal { PROMPTED_DEADLINE } else { UNATTENDED_DEADLINE }, arrival).await {
-            Ok(result) => result.map(drop),
+            Ok(result) => result,
             Err(_) => Err(CliError::Unavailable(format!("{destination}: the login timed out"))),
+        }
+    }
+
+    /// If the marker never comes, the greeting may say why, as when a cloud image wants another user.
+    async fn skip_greeting(&mut self, marker: &str) -> Result<(), CliError> {
+        match self.read_or_end(marker, MAX_STRAY_BYTES).await {
+            Ok(_) => Ok(()),
+            Err(greeting) => Err(self.process.failure_after(&String::from_utf8_lossy(&greeting)).await),
         }
     }
 
     /// The output up to the next marker, without the line break before that.
     pub async fn read_until(&mut self, marker: &str, limit: u64) -> Result<Vec<u8>, CliError> {
+        match self.read_or_end(marker, limit).await {
+            Ok(bytes) => Ok(bytes),
+            Err(_) => Err(self.process.failure().await),
+        }
+    }
+
+    /// The error has the output up to its end.
+    async fn read_or_end(&mut self, marker: &str, limit: u64) -> Result<Vec<u8>, Vec<u8>> {
         let end = format!("\n{marker}\n");
         let mut output = (&mut self.output).take(limit);
         let mut bytes = Vec::new();
         while !bytes.ends_with(end.as_bytes()) {
             if !matches!(output.read_until(b'\n', &mut bytes).await, Ok(1..)) {
-                return Err(self.process.failure().await);
+                return Err(bytes);
             }
         }
         bytes.truncate(bytes.len() - end.len());
@@ -127,10 +153,26 @@ impl SshProcess {
 
     /// Explains why the connection has ended.
     pub async fn failure(&mut self) -> CliError {
+        self.failure_after("").await
+    }
+
+    pub fn exit_code(&mut self) -> Option<i32> {
+        self.child.try_wait().ok()??.code()
+    }
+
+    async fn failure_after(&mut self, output: &str) -> CliError {
         let code = timeout(EXIT_WAIT, self.child.wait()).await.ok().and_then(|status| status.ok()?.code());
         // Returns when all messages are read.
         let _ = timeout(EXIT_WAIT, self.messages.wait_for(|_| false)).await;
-        explain(&self.destination, code, &Vec::from(self.messages.borrow().clone()))
+        let mut messages = Vec::from(self.messages.borrow().clone());
+        // ssh's own errors, and those of the shell, say more than a greeting.
+        if !matches!(code, None | Some(SSH_FAILED | COMMAND_NOT_FOUND)) {
+            let said = output.lines().map(str::trim).rfind(|line| !line.is_empty());
+            let said = said.map(|line| line.chars().take(MAX_MESSAGE_BYTES as usize).collect());
+            messages.retain(|message| !message.starts_with("Warning: Permanently added"));
+            messages.splice(..0, said);
+        }
+        explain(&self.destination, code, &messages)
     }
 }
 

@@ -24,12 +24,15 @@ use tonic::transport::Channel;
 
 /// `dial-stdio` prints this line before the daemon's first byte.
 pub const DIAL_MARKER: &str = "swarmd-socket-follows";
-/// `sg` is for a shared ssh connection from before the user joined the group. Docker's client stands in for a `swarmctl` before 0.12.
+/// A shared ssh connection may be from before the user joined the group. Then `sg` helps, or else the command exits with [`LACKS_GROUP`].
+/// Docker's client stands in for a `swarmctl` before 0.12.
 pub const DIAL_COMMAND: &str = concat!(
     r#"sh -c 'socket=/run/swarmd/swarmd.sock; dial="exec swarmctl dial-stdio"; swarmctl dial-stdio --help >/dev/null 2>&1; "#,
     r#"[ $? = 2 ] && dial="echo; echo swarmd-socket-follows; exec docker -H unix://$socket system dial-stdio"; "#,
-    r#"[ -w $socket ] || case " $(id -nG "$(id -un)") " in *" swarm "*) exec sg swarm -c "$dial";; esac; eval "$dial"'"#,
+    r#"[ -w $socket ] || case " $(id -nG) | $(id -nG "$(id -un)") " in *" swarm "*"|"*) ;; "#,
+    r#"*" swarm "*) command -v sg >/dev/null || exit 75; exec sg swarm -c "$dial";; esac; eval "$dial"'"#,
 );
+const LACKS_GROUP: i32 = 75;
 /// `ufw limit` allows five connections in 30 seconds.
 const LOGIN_PAUSE: Duration = Duration::from_secs(8);
 const QUORUM_DEADLINE: Duration = Duration::from_secs(10);
@@ -58,7 +61,7 @@ pub(super) async fn channel(destination: &SshDestination) -> Result<Channel, Cli
     if let Some(result) = links.get_mut(destination).and_then(Link::result) {
         return result;
     }
-    let opened = async { open(Login::start(destination, DIAL_COMMAND, DIAL_MARKER).await?).await };
+    let opened = async { open(dial(destination).await?).await };
     let (result, link) = match opened.await {
         Ok((channel, link)) => (Ok(channel), link),
         Err(error) => (Err(error.clone()), Link::Failed(error, Instant::now())),
@@ -67,12 +70,31 @@ pub(super) async fn channel(destination: &SshDestination) -> Result<Channel, Cli
     result
 }
 
+async fn dial(destination: &SshDestination) -> Result<Login, CliError> {
+    let mut login = Login::spawn(destination, DIAL_COMMAND, &[]).await?;
+    match login.await_marker(DIAL_MARKER).await {
+        Err(_) if login.process.exit_code() == Some(LACKS_GROUP) => {
+            login = Login::spawn(destination, DIAL_COMMAND, &["ControlPath=none"]).await?;
+            login.await_marker(DIAL_MARKER).await?;
+        }
+        result => result?,
+    }
+    Ok(login)
+}
+
 async fn open(login: Login) -> Result<(Channel, Link), CliError> {
     let Login { input, output, mut process } = login;
-    match super::socket::channel_over(tokio::io::join(output, input)).await {
+    match super::socket::channel_over(tokio::io::join(output, input), person()).await {
         Some(channel) => Ok((channel.clone(), Link::Open(channel, Box::new(process)))),
         None => Err(process.failure().await),
     }
+}
+
+/// As in `ada@laptop`. Several people may log in with one account.
+fn person() -> Option<String> {
+    let user = nix::unistd::User::from_uid(nix::unistd::getuid()).ok()??.name;
+    let host = nix::unistd::gethostname().ok()?;
+    Some(format!("{user}@{}", host.to_str()?.split('.').next()?))
 }
 
 /// Sends this host's requests through a login that has printed [`DIAL_MARKER`].
@@ -84,8 +106,12 @@ pub async fn use_login(destination: &SshDestination, login: Login) -> Result<(),
 
 /// Ends the connection to this host, and makes a new one.
 pub async fn log_in_again(destination: &SshDestination) -> Result<Channel, CliError> {
-    LINKS.lock().await.remove(destination);
+    forget_login(destination).await;
     channel(destination).await
+}
+
+pub async fn forget_login(destination: &SshDestination) {
+    LINKS.lock().await.remove(destination);
 }
 
 /// The first host that is a sound manager, or else the best manager. With `cluster`, hosts of other clusters are skipped.

@@ -8,6 +8,7 @@ use crate::error::{CliError, exit};
 use crate::render::backup::restore_plan;
 use crate::stdio::{print, print_warnings, say};
 use crate::verbs::confirm;
+use crate::verbs::host::Inventory;
 use crate::verbs::node::sites::Sites;
 use crate::verbs::poller::Poller;
 use std::time::Duration;
@@ -52,8 +53,14 @@ pub async fn run(target: &Target, args: NodeReplaceArgs) -> Result<(), CliError>
         }
     }
     let sites = Sites::of_node(&Client::connect(target).await?, &request.old).await;
-    let plan = ask(target, Action::Replace(v1::ReplaceNode { dry_run: false, ..request })).await?;
+    let plan: v1::RestorePlan =
+        ask(target, Action::Replace(v1::ReplaceNode { dry_run: false, ..request })).await?;
     sites.iter().for_each(Sites::note_removal);
+    if plan.old_hostname != plan.hostname
+        && let Err(error) = Inventory::forget_node(target, &plan.old_hostname)
+    {
+        say(&format!("warning: {} stays in the context: {}", plan.old_hostname, error.without_help()));
+    }
     if !follow(target, &plan, retry_volumes).await? {
         note_paused();
     }

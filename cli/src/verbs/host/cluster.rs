@@ -189,6 +189,30 @@ pub async fn drain(client: &Client, member: &Member, keeps_stuck_tasks: bool) ->
     .await
 }
 
+/// Its tasks without data begin to leave. A drained node keeps the tasks that it still has.
+pub async fn prepare_reboot(client: &Client, member: &Member) -> Result<(), CliError> {
+    let is_drained = member.availability == Availability::Drain;
+    let request = with_availability(if is_drained { Availability::Drain } else { Availability::Pause });
+    update(client, &member.id, v1::UpdateNodeRequest { prepares_reboot: true, ..request }).await
+}
+
+pub async fn end_reboot(
+    client: &Client,
+    member: &Member,
+    availability: Availability,
+) -> Result<(), CliError> {
+    update(client, &member.id, with_availability(availability)).await
+}
+
+fn with_availability(availability: Availability) -> v1::UpdateNodeRequest {
+    let keeps_stuck_tasks = availability == Availability::Drain;
+    v1::UpdateNodeRequest {
+        availability: v1::Availability::from(availability).into(),
+        keeps_stuck_tasks,
+        ..Default::default()
+    }
+}
+
 async fn set_role(client: &Client, member: &Member, role: v1::Role) -> Result<(), CliError> {
     update(client, &member.id, v1::UpdateNodeRequest { role: role.into(), ..Default::default() }).await
 }

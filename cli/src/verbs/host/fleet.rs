@@ -5,13 +5,15 @@ use super::session::Session;
 use super::{cluster, report};
 use crate::args::connection::Selection;
 use crate::args::host::Approval;
-use crate::client::{Client, Target};
+use crate::client::{Client, Target, ssh};
 use crate::error::{CliError, exit};
 use crate::stdio::say;
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use swarm_hosts::{Cluster, Host, NamedDestination, NodeInfo, Notes, Obstacle, SshDestination, setup};
+use swarm_hosts::{
+    Cluster, Host, NamedDestination, NodeInfo, Notes, Obstacle, SshDestination, mark_copies, setup,
+};
 use tokio::time::Instant;
 
 /// An installation that has lost its client may still be running.
@@ -86,6 +88,17 @@ impl Fleet {
                 Ok(host) => self.add(host, arrival.session),
                 Err(error) => self.note_failure(error, arrival.given.is_some()),
             }
+        }
+        mark_copies(&mut self.hosts);
+        Ok(())
+    }
+
+    /// For a host that has rebooted, which has also freed its lock.
+    pub async fn replace_session(&mut self, position: usize, session: Session) -> Result<(), CliError> {
+        lock(&session).await?;
+        ssh::forget_login(&session.destination).await;
+        if let Some(former) = self.sessions.get_mut(position) {
+            *former = session;
         }
         Ok(())
     }
@@ -168,7 +181,7 @@ impl Fleet {
         self.hosts
             .iter()
             .zip(&self.sessions)
-            .filter(|(host, _)| host.node.as_ref().is_some_and(|node| node.is_manager))
+            .filter(|(host, _)| !host.is_copy && host.node.as_ref().is_some_and(|node| node.is_manager))
     }
 
     /// Reads each daemon's membership again.
@@ -266,6 +279,7 @@ impl Arrival {
             kept_package: serde_json::from_str(&session.call(&["kept_description"]).await?).ok(),
             notes: serde_json::from_str(&session.call(&["read_notes"]).await?).unwrap_or_default(),
             clock_offset_s,
+            is_copy: false,
         })
     }
 }

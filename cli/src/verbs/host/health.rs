@@ -1,4 +1,4 @@
-//! Watches a host after an upgrade has restarted its daemon.
+//! Watches a host after an upgrade or a reboot has restarted its daemon.
 
 use super::cluster::{self, HEALTH_WAIT, eventually};
 use super::fleet::node_info;
@@ -6,7 +6,7 @@ use super::session::Session;
 use crate::client::{Client, DEADLINE, call_if_known};
 use crate::error::CliError;
 use std::time::Duration;
-use swarm_hosts::{Baseline, Cluster, Host, upgrade};
+use swarm_hosts::{Baseline, Cluster, Host, rolling};
 use swarm_proto::v1::{self, RouteState};
 
 /// A new daemon must stay healthy for this long.
@@ -30,7 +30,7 @@ impl Watch<'_> {
         }
     }
 
-    async fn check(&self, client: &Client) -> Result<(), CliError> {
+    pub async fn check(&self, client: &Client) -> Result<(), CliError> {
         self.check_daemon(&cluster::read(client).await?).await?;
         let has_stopped = |route: &v1::RouteCheck| {
             self.baseline.routes.contains(&route.url) && route.state() != RouteState::Works
@@ -47,7 +47,7 @@ impl Watch<'_> {
 
     pub async fn check_daemon(&self, cluster: &Cluster) -> Result<(), CliError> {
         let now = node_info(self.session).await?.ok_or_else(|| self.unhealthy("swarmd does not respond"))?;
-        upgrade::check_recovery(self.baseline, cluster, &now).map_err(|cause| self.unhealthy(cause))
+        rolling::check_recovery(self.baseline, cluster, &now).map_err(|cause| self.unhealthy(cause))
     }
 
     fn unhealthy(&self, cause: &str) -> CliError {

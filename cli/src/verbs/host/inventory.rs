@@ -5,6 +5,7 @@ use crate::args::context::ContextName;
 use crate::client::Target;
 use crate::client::contexts::{Context, Contexts};
 use crate::error::CliError;
+use crate::stdio::say;
 use std::collections::BTreeMap;
 use swarm_hosts::SshDestination;
 
@@ -84,6 +85,23 @@ impl Inventory {
         let context = chosen
             .or_else(|| names.filter_map(|name| name.parse().ok()).find(|name| !contexts.is_stored(name)));
         Ok(Self { context, cluster: cluster.map(str::to_owned), hosts: BTreeMap::new() })
+    }
+
+    /// Removes the host of a node that is gone from the target's context. A context without ssh has no such host.
+    pub fn forget_node(target: &Target, node: &str) -> Result<(), CliError> {
+        let Some(name) = &target.context else { return Ok(()) };
+        let Some(mut inventory) = Self::of_context(Some(name.clone()), &Contexts::of_user().load(name)?)
+        else {
+            return Ok(());
+        };
+        let gone: Vec<_> =
+            inventory.hosts.extract_if(.., |_, known| known.eq_ignore_ascii_case(node)).collect();
+        let Some((destination, _)) = gone.first().filter(|_| !inventory.hosts.is_empty()) else {
+            return Ok(());
+        };
+        inventory.save()?;
+        say(&format!("Removed {destination} from the context \"{name}\"."));
+        Ok(())
     }
 
     pub fn save(&self) -> Result<(), CliError> {

@@ -1,4 +1,4 @@
-//! `host …`: sets up, removes and upgrades hosts over ssh. `core/hosts` makes the plans.
+//! `host …`: sets up, removes, upgrades and reboots hosts over ssh. `core/hosts` makes the plans.
 
 mod cluster;
 pub mod dial_stdio;
@@ -8,11 +8,15 @@ mod inventory;
 mod network;
 mod packages;
 pub mod probe_ports;
+mod reboot;
 mod remove;
 mod report;
+mod restart;
 mod session;
 mod setup;
 mod upgrade;
+
+pub use inventory::Inventory;
 
 use crate::args::connection::Selection;
 use crate::args::host::HostCommand;
@@ -34,6 +38,7 @@ async fn run(selection: Selection, command: HostCommand) -> Result<(), CliError>
         HostCommand::Init(args) => setup::init(selection, &args).await,
         HostCommand::Add(args) => setup::add(selection, &args).await,
         HostCommand::Rm(args) => remove::run(selection, &args).await,
+        HostCommand::Reboot(args) => reboot::run(selection, &args).await,
         HostCommand::Upgrade(args) => upgrade::run(selection, &args).await,
     }
 }

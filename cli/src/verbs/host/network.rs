@@ -10,7 +10,7 @@ use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use swarm_hosts::setup::Plan;
-use swarm_hosts::{Cluster, FirewallChange, Network, Probe, ProbeResult, ProbeVerdict};
+use swarm_hosts::{Cluster, FirewallChange, Member, Network, Probe, ProbeResult, ProbeVerdict};
 use swarm_model::GOSSIP_PORT;
 
 /// `wanted` has the nodes that each host's firewall admits, by the host's position.
@@ -139,4 +139,39 @@ pub async fn resolve(name: &str) -> BTreeSet<IpAddr> {
     const LOOKUP_DEADLINE: std::time::Duration = std::time::Duration::from_secs(10);
     let found = tokio::time::timeout(LOOKUP_DEADLINE, tokio::net::lookup_host((name, 0))).await;
     found.into_iter().flatten().flatten().map(|address| address.ip()).collect()
+}
+
+/// Tells the members that have lost their addresses to use the new ones. The firewalls admit those already.
+pub async fn move_members(fleet: &Fleet, plan: &Plan) -> Result<(), CliError> {
+    let managers: Vec<_> =
+        plan.staying.members.iter().filter_map(|member| Some((member, member.voter?.address))).collect();
+    let others = |own: &Member| {
+        let is_other = |manager: &Member| manager.id != own.id || managers.len() == 1;
+        managers
+            .iter()
+            .filter(move |(manager, _)| is_other(manager))
+            .map(|(_, address)| *address)
+            .collect::<Vec<_>>()
+    };
+    let mut members = Vec::new();
+    for (position, steps) in &plan.hosts {
+        let (host, session) = fleet.at(*position)?;
+        members.extend(plan.staying.member_on(host).map(|member| (member, session, steps.new_address)));
+    }
+    members.sort_by_key(|(member, ..)| !member.is_manager());
+    // Nobody else can tell the workers where the only manager has gone.
+    let is_manager_lost = managers.len() == 1
+        && members.first().is_some_and(|(first, _, moves)| first.is_manager() && moves.is_some());
+    for (member, session, new_address) in members {
+        if let Some(address) = new_address {
+            progress(&member.name, format!("continue at {address}"));
+            session
+                .call_with(&["ctl", "rejoin", "--advertise-addr", &address.to_string()], others(member))
+                .await?;
+        } else if is_manager_lost {
+            progress(&member.name, "connect to the manager's new address");
+            session.call_with(&["ctl", "rejoin"], others(member)).await?;
+        }
+    }
+    Ok(())
 }

@@ -136,10 +136,13 @@ async fn read(fleet: &Fleet, source: &PackageSource) -> Result<(String, Vec<u8>)
 }
 
 /// Installs an uploaded package. Afterward, the daemon runs its build.
-pub async fn install(package: &Package, session: &Session) -> Result<(), CliError> {
+pub async fn install(package: &Package, host: &Host, session: &Session) -> Result<(), CliError> {
     let description = serde_json::to_string(package).map_err(|error| CliError::Failed(error.to_string()))?;
     let installed = session
-        .run(&["install_package", &package.format.to_string(), &package.build.hex(), &description])
+        .run_apt(
+            host.name(),
+            &["install_package", &package.format.to_string(), &package.build.hex(), &description],
+        )
         .await;
     with_journal(installed, session).await
 }

@@ -9,6 +9,8 @@ unset SWARM_HOST SWARM_CONTEXT SWARM_IDENTITY DOCKER_HOST DOCKER_CONTEXT
 cd / || exit
 cache=/var/cache/swarmd
 settings=/etc/swarmd/swarmd.toml
+# A boot removes this file.
+reboot_mark=/run/swarmd-host.reboot
 # firewalld has no comments, so this priority marks our rules.
 priority=2377
 
@@ -82,6 +84,7 @@ inspect_system() {
   if has apt-get && has dpkg; then echo apt; fi
   has wireguard-go || quiet unshare --net ip link add swarm-test type wireguard || echo lacks-wireguard
   has restic || echo lacks-restic
+  [ ! -e $reboot_mark ] || echo awaits-reboot
   [ -d /run/systemd/system ] || fact missing systemd
   for program in ip ss tar gzip useradd; do has $program || fact missing $program; done
   fact free-kib "$(df -Pk /var/lib /var/cache /usr | awk 'NR > 1 { print $4 }' | sort -n | head -n 1)"
@@ -100,6 +103,7 @@ inspect_docker() {
   grep -qs 'default-address-pools' /etc/docker/daemon.json || echo docker default-bridge
   [ ! -e $cache/installing-docker ] || return 0
   if ! quiet systemctl cat docker.service; then
+    if quiet systemctl cat snap.docker.dockerd.service; then echo docker snap; echo docker running; return 0; fi
     quiet engine '{{.ServerVersion}}' || has dockerd || return 0
     echo docker running
   elif ! quiet systemctl is-active docker.service; then
@@ -116,6 +120,7 @@ inspect_docker() {
   case ${found%%/*} in active | pending | locked | error) echo docker swarm-mode ;; esac
 }
 
+state_dir() { dir=$(setting state-dir); echo "${dir:-/var/lib/swarmd}"; }
 daemon_pid() { systemctl show --property MainPID --value swarmd.service; }
 running_build() { program=/proc/$(daemon_pid)/exe; [ ! -e "$program" ] || digest "$program" /usr/bin/swarmctl; }
 
@@ -127,8 +132,9 @@ inspect_swarmd() {
   fact "swarmd version" "$(swarmd --version | cut -d' ' -f2)"
   # An installation that has not ended is repeated.
   [ -e $cache/new/description.json ] || fact "swarmd build" "$(running_build)"
-  state=$(setting state-dir)
-  [ ! -e "${state:-/var/lib/swarmd}/node.json" ] || echo swarmd state
+  [ ! -e "$(state_dir)/node.json" ] || echo swarmd state
+  [ ! -e "$(state_dir)/worker/copy" ] || echo swarmd copy
+  [ "$(systemctl is-enabled swarmd.service)" != disabled ] || echo swarmd disabled
   for path in /etc/systemd/system/swarmd.service /usr/local/bin/swarmd /usr/local/bin/swarmctl; do
     [ ! -f $path ] || fact "swarmd override" $path
   done
@@ -142,6 +148,8 @@ write_notes() { mkdir -p $cache; printf '%s\n' "$1" >$cache/notes.new; sync $cac
 journal() { journalctl --no-pager --quiet --lines 25 --unit swarmd.service; }
 
 # --- Installation
+
+apt_lock_holder() { lslocks --noheadings --raw --output COMMAND,PATH | awk '$2 ~ "^/var/(lib|cache)/(apt|dpkg)/" { print $1; exit }'; }
 
 # Waits for apt's locks, which a new server's first updates hold for minutes.
 apt_get() {
@@ -164,11 +172,12 @@ apt_install() {
   touch "$unfinished"
   if (apt_get install --no-install-recommends --no-remove "$@"); then result=0; else result=1; fi
   rm "$unfinished"
+  [ $result = 0 ] || [ -z "${unfetched:-}" ] || echo "apt cannot download its package lists: ${unfetched#?: }" >&2
   return $result
 }
 
-# One broken source of a third party must not stop the installation.
-refresh_lists() { (apt_get update) || true; }
+# One broken source of a third party must not stop the installation, but it may explain a failure.
+refresh_lists() { unfetched=$( (apt_get update && echo "$said") 2>&1 | grep -m 1 'Failed to fetch' || true); }
 
 install_docker() {
   refresh_lists
@@ -209,7 +218,7 @@ install_package() {
     rpm) detached rpm --upgrade --replacepkgs --replacefiles --oldpackage "$package" ;;
     *) install_archive "$package" ;;
   esac
-  quiet systemctl is-enabled swarmd.service || systemctl enable swarmd.service >&2
+  enable_daemon
   if [ "$(running_build)" != "$2" ] || ! quiet systemctl is-active swarmd.service; then
     quiet systemctl restart swarmd.service || fail "swarmd does not start; its log is above"
     [ "$(running_build)" = "$2" ] || fail "swarmd.service does not run the program that was installed"
@@ -217,6 +226,8 @@ install_package() {
   rm -rf $cache/kept
   mv $cache/new $cache/kept
 }
+
+enable_daemon() { quiet systemctl is-enabled swarmd.service || systemctl enable swarmd.service >&2; }
 
 install_archive() {
   detached tar -C / -xzf "$1"
@@ -245,10 +256,12 @@ inspect_firewall() {
     echo firewall ufw
     ufw show added | sed -n "s/^ufw allow from \([^ ]*\) proto esp comment 'swarmd'\$/firewall-peer \1/p
       s/.* comment 'swarmd sites'\$/firewall-web/p"
+    ufw show added | sed -n 's/^ufw allow \([0-9,]\{1,\}\)\(\/tcp\)\{0,1\}\( comment .*\)\{0,1\}$/firewall-open \1/p'
   elif quiet systemctl is-active firewalld.service; then
     echo firewall firewalld
     firewall-cmd --list-rich-rules | sed -n "s/^rule priority=\"-$priority\".* address=\"\([^\"]*\)\".*\"esp\".*/firewall-peer \1/p
-      s/^rule priority=\"$priority\".*/firewall-web/p"
+      s/^rule priority=\"$priority\" port port=\"\([0-9]*\)\".*/firewall-web\\
+firewall-open \1/p"
   fi
 }
 
@@ -309,5 +322,36 @@ stop_listening() { quiet systemctl stop swarmd-probe.service || true; }
 # A member that was not upgraded yet has no such command.
 probe() { if quiet swarmctl probe-ports --help; then swarmctl probe-ports "$@"; fi; }
 
+# With this mark, the daemon stops the copied tasks, and leaves without telling the managers.
+reset_copy() {
+  [ -e "$(state_dir)/node.json" ] || return 0
+  echo "this host was made from another node's snapshot" >"$(state_dir)/worker/copy"
+  systemctl restart swarmd.service
+  ctl leave --force >/dev/null
+}
+
 # with_secret SECRET ARGUMENT…
 with_secret() { secret=$1; shift; printf '%s\n' "$secret" | ctl "$@" >/dev/null; }
+
+# --- Reboots
+
+await_reboot() { : >$reboot_mark; }
+awaits_reboot() { if [ -e $reboot_mark ]; then echo yes; fi; }
+reboot_error() { cat $reboot_mark; }
+start_daemon() { systemctl start --no-block swarmd.service; }
+
+# reboot_host WAVE…: each wave has the IDs of services that stop together. The daemon stops first, because it would start them again.
+# It runs as a service, so it finishes without the client.
+reboot_host() {
+  await_reboot
+  # shellcheck disable=SC2016
+  systemd-run --quiet --collect --unit swarmd-reboot sh -c '
+    mark=$1
+    shift
+    export DOCKER_HOST=unix:///var/run/docker.sock
+    systemctl stop swarmd.service
+    for wave; do
+      for id in $wave; do docker ps --quiet --filter label=com.docker.swarm.service.id=$id; done | xargs -r docker stop
+    done
+    error=$(systemctl reboot 2>&1) || { systemctl start swarmd.service; echo "$error" >$mark; }' sh $reboot_mark "$@"
+}

@@ -3,6 +3,7 @@
 //! The remote shell reads one call per line from its standard input, so arguments appear in no command line. It exits after a minute of
 //! silence, which frees the host's lock if the client has vanished.
 
+use super::report::progress;
 use crate::client::request_id;
 use crate::client::ssh::{self, DIAL_COMMAND, DIAL_MARKER, Login};
 use crate::error::{CliError, with_details};
@@ -11,6 +12,7 @@ use crate::verbs::passphrase;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use swarm_hosts::SshDestination;
+use swarm_model::Escaped;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
@@ -32,6 +34,7 @@ pub struct Session {
     way_to_root: WayToRoot,
 }
 
+#[derive(Clone)]
 enum WayToRoot {
     None,
     Sudo,
@@ -52,6 +55,13 @@ impl Session {
         let shell = Arc::new(Mutex::new(Shell::open(destination).await?));
         tokio::spawn(send_heartbeats(Arc::downgrade(&shell)));
         Ok(Self { destination: destination.clone(), shell, way_to_root: WayToRoot::None })
+    }
+
+    /// Logs in to the same host again, as root.
+    pub async fn reopen(&self) -> Result<Self, CliError> {
+        let session = Self { way_to_root: self.way_to_root.clone(), ..Self::open(&self.destination).await? };
+        session.shell.lock().await.become_root(&session.way_to_root).await?;
+        Ok(session)
     }
 
     /// `last_password` is that of the previous host. It is sent only if the user says so.
@@ -135,6 +145,15 @@ impl Session {
     /// For a step, which may take long.
     pub async fn run(&self, words: &[&str]) -> Result<(), CliError> {
         self.exchange(words, &[]).await.map(drop)
+    }
+
+    /// For a step that uses apt. It waits for apt's lock, which can take minutes.
+    pub async fn run_apt(&self, name: &str, words: &[&str]) -> Result<(), CliError> {
+        let holder = self.call(&["apt_lock_holder"]).await?;
+        if !holder.is_empty() {
+            progress(name, format!("wait for {}, which holds apt's lock", Escaped(&holder)));
+        }
+        self.run(words).await
     }
 
     /// For a function that prints `yes` or nothing.

@@ -95,6 +95,11 @@ async fn enter(fleet: &mut Fleet, plan: &Plan, contents: &Contents) -> Result<Cl
         join_all(plan.hosts.iter().map(|(position, steps)| prepare(fleet, *position, steps, contents))).await,
     )?;
     for (position, host) in fleet.hosts.iter_mut().enumerate() {
+        if host.is_copy && plan.hosts.contains_key(&position) {
+            host.is_copy = false;
+            host.node = None;
+            host.facts.swarmd.has_state = false;
+        }
         if plan.hosts.contains_key(&position) && !host.facts.login.can_use_socket && !host.is_stopped_node() {
             ssh::log_in_again(&host.destination).await?;
             host.facts.login.can_use_socket = true;
@@ -104,6 +109,7 @@ async fn enter(fleet: &mut Fleet, plan: &Plan, contents: &Contents) -> Result<Cl
     report::all(
         join_all(plan.hosts.keys().map(|position| install_wireguard(fleet, *position, plan, network))).await,
     )?;
+    network::move_members(fleet, plan).await?;
     let is_encrypted = network.is_encrypted(&plan.staying);
     let encryption = on_or_off(is_encrypted);
     // The packages of older releases lack the flag.
@@ -140,7 +146,7 @@ async fn install_wireguard(
         return Ok(());
     }
     progress(host.name(), INSTALL_WIREGUARD);
-    session.run(&["install_wireguard"]).await
+    session.run_apt(host.name(), &["install_wireguard"]).await
 }
 
 fn entering<'p>(
@@ -165,7 +171,7 @@ async fn prepare(
             &Notes {
                 joins_paused: steps.is_activated,
                 inheritance: steps.inheritance.clone(),
-                baseline: None,
+                ..Notes::default()
             },
         )
         .await?;
@@ -177,10 +183,13 @@ async fn prepare(
         progress(host.name(), preparation);
         match preparation {
             Preparation::CancelJoin => session.run(&["ctl", "leave"]).await?,
-            Preparation::InstallDocker => session.run(&["install_docker"]).await?,
-            Preparation::InstallRestic => session.run(&["install_restic"]).await?,
+            Preparation::InstallDocker => session.run_apt(host.name(), &["install_docker"]).await?,
+            Preparation::InstallRestic => session.run_apt(host.name(), &["install_restic"]).await?,
+            Preparation::ResetCopy => session.run(&["reset_copy"]).await?,
+            Preparation::EnableDaemon => session.run(&["enable_daemon"]).await?,
+            Preparation::InstallWireguard => session.run_apt(host.name(), &["install_wireguard"]).await?,
             Preparation::StartDocker => session.run(&["start_docker"]).await?,
-            Preparation::Install(choice) => packages::install(&choice.package, session).await?,
+            Preparation::Install(choice) => packages::install(&choice.package, host, session).await?,
             Preparation::SetName(name) => session.run(&["set_name", name]).await?,
             Preparation::GrantAccess { user } => session.run(&["grant_access", user]).await?,
             Preparation::OpenWeb { firewall, ports } => {
@@ -261,8 +270,8 @@ async fn put_to_work(
         cluster::set_availability(client, member, Availability::Active).await?;
     }
     let (host, session) = fleet.at(position)?;
-    let baseline = host.notes.baseline.clone().filter(|_| steps.entry.is_none());
-    write_notes(session, &Notes { baseline, ..Notes::default() }).await
+    let kept = if steps.entry.is_none() { host.notes.clone() } else { Notes::default() };
+    write_notes(session, &Notes { joins_paused: false, inheritance: None, ..kept }).await
 }
 
 /// A failing service says nothing about these nodes, and their web ports may be open only to a load balancer.

@@ -1,23 +1,24 @@
 //! `host upgrade`: uploads to all hosts, and then restarts one daemon at a time.
 
 use super::cluster::{self, HEALTH_WAIT, eventually};
-use super::fleet::{Fleet, node_info, write_notes};
+use super::fleet::{Fleet, write_notes};
 use super::health::{Watch, route_urls};
 use super::packages::{self, Contents, with_journal};
 use super::report::{self, progress};
+use super::restart::{UnlockKey, take_next};
 use crate::args::connection::Selection;
 use crate::args::host::HostUpgradeArgs;
 use crate::args::swarm::{BackupArgs, PassphraseArgs};
-use crate::client::{Client, call};
+use crate::client::Client;
 use crate::error::CliError;
 use crate::stdio::{print, say};
-use crate::verbs::passphrase::{self, UNLOCK_KEY};
 use crate::verbs::{confirm, swarm};
 use futures::future::join_all;
 use std::path::{Path, PathBuf};
-use swarm_hosts::upgrade::{self, Plan, Request, Step, Turn};
-use swarm_hosts::{Baseline, Cluster, Host, Member, Membership, Notes};
-use swarm_proto::v1::{self, RouteState};
+use swarm_hosts::rolling::{self, Turn};
+use swarm_hosts::upgrade::{self, Plan, Request, Step};
+use swarm_hosts::{Baseline, Cluster, Host, Notes};
+use swarm_proto::v1::RouteState;
 
 pub async fn run(selection: Selection, args: &HostUpgradeArgs) -> Result<(), CliError> {
     let offered = packages::list(&args.packages)?;
@@ -44,9 +45,9 @@ pub async fn run(selection: Selection, args: &HostUpgradeArgs) -> Result<(), Cli
     if !report::approve(&plan.outline, args.approval).await? || plan.steps.is_empty() {
         return Ok(());
     }
-    let mut upgrade = Upgrade { fleet, args, unlock_key: None };
+    let mut upgrade = Upgrade { fleet, args, key: UnlockKey::new(args.key_file.as_deref()) };
     if plan.needs_unlock_key {
-        upgrade.unlock_key(client.as_ref()).await?;
+        upgrade.key.get(client.as_ref()).await?;
     }
     upgrade.back_up(client.as_ref()).await?;
     upgrade.carry_out(plan, &contents, cluster.as_ref()).await.map_err(report::resumable)?;
@@ -56,25 +57,10 @@ pub async fn run(selection: Selection, args: &HostUpgradeArgs) -> Result<(), Cli
 struct Upgrade<'a> {
     fleet: Fleet,
     args: &'a HostUpgradeArgs,
-    unlock_key: Option<String>,
+    key: UnlockKey<'a>,
 }
 
 impl Upgrade<'_> {
-    /// The cluster could supply the key. But if the command is interrupted, only a user who has it can unlock the last manager.
-    async fn unlock_key(&mut self, client: Option<&Client>) -> Result<String, CliError> {
-        let key = match self.unlock_key.take() {
-            Some(key) => key,
-            None => passphrase::given(&UNLOCK_KEY, self.args.key_file.as_deref()).await?,
-        };
-        if let Some(client) = client
-            && call(client.control().get_unlock_key(v1::GetUnlockKeyRequest {})).await?.key != key
-        {
-            return Err(CliError::NotPermitted("that is not the cluster's unlock key".into())
-                .with_help("`swarmctl unlock-key` prints it"));
-        }
-        Ok(self.unlock_key.insert(key).clone())
-    }
-
     async fn back_up(&self, client: Option<&Client>) -> Result<(), CliError> {
         let proposed = format!("swarm-{}.backup", swarm_model::rfc3339(swarm_os::now_ms()).replace(':', ""));
         let may_ask = client.is_some() && !self.args.approval.yes;
@@ -113,31 +99,14 @@ impl Upgrade<'_> {
         for (step, baseline) in restarted {
             self.await_health(client, step, &baseline).await?;
         }
-        loop {
-            // The leader may have changed.
-            let cluster = client.persist(|| cluster::read(client)).await?;
-            waiting.sort_by_key(|step| self.turn(step, Some(&cluster)));
-            if waiting.is_empty() {
-                return self.check_completeness(&cluster);
-            }
-            self.upgrade_working_host(client, &waiting.remove(0), &cluster).await?;
-        }
-    }
-
-    async fn upgrade_working_host(
-        &mut self,
-        client: &Client,
-        step: &Step,
-        cluster: &Cluster,
-    ) -> Result<(), CliError> {
-        if cluster.is_locked && cluster.member_on(self.fleet.at(step.host)?.0).is_some_and(Member::is_manager)
+        while let Some((step, _)) =
+            take_next(&self.fleet, client, &mut self.key, &mut waiting, |step| step.host).await?
         {
-            self.unlock_key(Some(client)).await?;
+            let routes = client.persist(|| route_urls(client, |state| state == RouteState::Works)).await?;
+            let baseline = self.restart(&step, routes).await?;
+            self.await_health(client, &step, &baseline).await?;
         }
-        eventually(HEALTH_WAIT, async || self.check_other_managers(client, step).await).await?;
-        let routes = client.persist(|| route_urls(client, |state| state == RouteState::Works)).await?;
-        let baseline = self.restart(step, routes).await?;
-        self.await_health(client, step, &baseline).await
+        self.check_completeness(&client.persist(|| cluster::read(client)).await?)
     }
 
     fn turn(&self, step: &Step, cluster: Option<&Cluster>) -> Option<Turn> {
@@ -156,28 +125,12 @@ impl Upgrade<'_> {
         if let Some(choice) = &step.package {
             progress(host.name(), format!("install {}", choice.package));
             write_notes(session, &Notes { baseline: Some(baseline.clone()), ..host.notes.clone() }).await?;
-            packages::install(&choice.package, session)
+            packages::install(&choice.package, host, session)
                 .await
                 .map_err(|error| stopped_at(host, &baseline, error))?;
         }
-        if node_info(session).await?.is_some_and(|node| node.membership == Membership::Locked) {
-            progress(host.name(), "unlock the manager");
-            let key = self.unlock_key(None).await?;
-            self.fleet.at(step.host)?.1.run(&["with_secret", &key, "unlock", "--key-file", "-"]).await?;
-        }
+        self.key.unlock_if_locked(host, session).await?;
         Ok(baseline)
-    }
-
-    async fn check_other_managers(&self, client: &Client, step: &Step) -> Result<(), CliError> {
-        let (next, _) = self.fleet.at(step.host)?;
-        let cluster = cluster::read(client).await?;
-        upgrade::check_other_managers(next, &cluster).map_err(CliError::Unavailable)?;
-        let is_other =
-            |host: &Host| host.destination != next.destination && cluster.member_on(host).is_some();
-        for (host, session) in self.fleet.managers().filter(|(host, _)| is_other(host)) {
-            Watch { host, session, baseline: &Baseline::default() }.check_daemon(&cluster).await?;
-        }
-        Ok(())
     }
 
     async fn await_health(&self, client: &Client, step: &Step, baseline: &Baseline) -> Result<(), CliError> {
@@ -191,7 +144,7 @@ impl Upgrade<'_> {
 
     /// A node may have joined in the meantime, and a plan without a quorum has not seen all nodes.
     fn check_completeness(&self, cluster: &Cluster) -> Result<(), CliError> {
-        match upgrade::unreached_members(cluster, &self.fleet.hosts).first() {
+        match rolling::unreached_members(cluster, &self.fleet.hosts).first() {
             Some(name) if self.args.nodes.is_empty() => Err(CliError::Failed(format!(
                 "node \"{name}\" was not upgraded, because ssh does not reach it"
             ))),

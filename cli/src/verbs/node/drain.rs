@@ -65,7 +65,18 @@ impl Drain {
     }
 
     /// Succeeds once the node has no task left, and each replica runs elsewhere.
-    pub async fn wait(mut self, client: &Client, timeout: Option<Duration>) -> Result<(), CliError> {
+    pub async fn wait(self, client: &Client, timeout: Option<Duration>) -> Result<(), CliError> {
+        let host = self.0.hostname.clone();
+        self.wait_for_moves(client, timeout).await?;
+        print(&format!("{host} is drained\n"))
+    }
+
+    /// Before a reboot, the manager lists only the tasks that leave.
+    pub async fn wait_for_moves(
+        mut self,
+        client: &Client,
+        timeout: Option<Duration>,
+    ) -> Result<(), CliError> {
         let poller = Poller::every(POLL_INTERVAL);
         let (mut limits, mut printed) = (WaitLimits::new(timeout), BTreeMap::new());
         loop {
@@ -81,7 +92,7 @@ impl Drain {
             self.print_changes(&mut printed)?;
             match limits.check(&self.0.slots, poller.waited()) {
                 None => poller.pause().await,
-                Some(WaitEnd::Drained) => return print(&format!("{host} is drained\n")),
+                Some(WaitEnd::Drained) => return Ok(()),
                 Some(WaitEnd::Stuck) => return Err(self.failure().with_help("the node stays drained; fix the causes above, or undo the drain with `--availability active`")),
                 Some(WaitEnd::TimedOut) => {
                     let waited = Period(Some(poller.waited().as_secs() * 1_000)).words();

@@ -55,6 +55,7 @@ fn check(args: &NodeUpdateArgs) -> Result<(), CliError> {
 
 async fn update(client: &Client, reference: String, args: NodeUpdateArgs) -> Result<(), CliError> {
     let request = v1::UpdateNodeRequest {
+        prepares_reboot: false,
         reference,
         role: args.role.map_or(v1::Role::Unspecified, Into::into).into(),
         availability: args.availability.map_or(v1::Availability::Unspecified, Into::into).into(),

@@ -9,8 +9,10 @@ use crate::render::route_log::RequestObject;
 use crate::stdio::{print_unless_closed, say};
 use crate::verbs::poller::Poller;
 use std::time::{Duration, Instant};
+use swarm_model::rfc3339_seconds;
 use swarm_proto::v1;
 
+const NS_PER_MS: u64 = 1_000_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub async fn run(target: &Target, args: RouteLogsArgs) -> Result<(), CliError> {
@@ -63,11 +65,21 @@ impl LogReader {
 
     /// Returns false once the reader of the output has closed the pipe.
     async fn print_next(&mut self, filter: v1::RouteLogFilter) -> Result<bool, CliError> {
+        let wanted_since_ns = filter.since_ns;
+        let tail = filter.tail;
+        let is_first = filter.followed_ms.is_none();
         self.request.filter = Some(filter);
         let client = &self.client;
         let send = move |request| async move { client.control().read_route_logs(request).await };
         let response = client.read(self.request.clone(), send).await?;
         self.request.cursors = response.cursors;
+        let has_enough = tail.is_some_and(|tail| response.entries.len() >= tail as usize);
+        if is_first && !has_enough && wanted_since_ns < response.complete_since_ns {
+            let since = rfc3339_seconds(response.complete_since_ns / NS_PER_MS);
+            say(&format!(
+                "note: the record is complete since {since}; proxies keep only the last requests, in memory"
+            ));
+        }
         for entry in response.entries {
             if !print_unless_closed(&self.printer.object(RequestObject::new(entry))?)? {
                 return Ok(false);

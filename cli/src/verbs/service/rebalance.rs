@@ -59,8 +59,12 @@ async fn request_moves(
     service: &v1::Service,
     dry_run: bool,
 ) -> Result<v1::RebalanceServiceResponse, CliError> {
-    let request =
-        v1::RebalanceServiceRequest { reference: service.id.clone(), dry_run, request_id: request_id()? };
+    let request = v1::RebalanceServiceRequest {
+        slot_return: None,
+        reference: service.id.clone(),
+        dry_run,
+        request_id: request_id()?,
+    };
     call(client.control().rebalance_service(request)).await
 }
 

@@ -10,6 +10,7 @@ pub mod init;
 pub mod join;
 pub mod join_token;
 pub mod leave;
+mod notifications;
 mod progress;
 pub mod rejoin;
 pub mod restore;

@@ -1,7 +1,7 @@
 //! `restore --repository`: brings back a cluster with its images, and the data of the nodes that are lost.
 
-use super::contents;
 use super::restore::{begin, print_cautions};
+use super::{contents, notifications};
 use crate::args::swarm::RestoreArgs;
 use crate::client::{Client, Target, call};
 use crate::error::CliError;
@@ -62,6 +62,9 @@ async fn bring_back(
     response: &v1::RestoreResponse,
 ) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
+    if args.drill {
+        notifications::turn_off(&client).await?;
+    }
     let former = former_nodes(&client, &response.node).await?;
     // A node that has survived has newer data than any backup.
     if former.len() > 1 && !args.all_lost && !args.drill {

@@ -1,6 +1,6 @@
 //! `update`: changes settings of the cluster.
 
-use super::{encryption, http_settings, unlock_key};
+use super::{encryption, http_settings, notifications, unlock_key};
 use crate::args::swarm::{OnOff, SchedulingArg, UpdateArgs};
 use crate::client::{Client, Target, call, request_id};
 use crate::error::CliError;
@@ -29,10 +29,15 @@ pub async fn run(target: &Target, args: UpdateArgs) -> Result<(), CliError> {
         encryption_port: None,
         ..wanted.clone()
     })?;
-    if let Some(change) = backups::settings::change(&args)? {
+    let of_backups = backups::settings::change(&args)?;
+    let of_notifications = notifications::change(&args).await?;
+    let client = Client::connect(target).await?;
+    if let Some(change) = of_notifications {
+        notifications::apply(&client, change).await?;
+    }
+    if let Some(change) = of_backups {
         backups::settings::apply(target, change).await?;
     }
-    let client = Client::connect(target).await?;
     let settings = update_settings(&client, wanted).await?;
     match args.autolock {
         Some(true) => {

@@ -5,6 +5,7 @@ mod identity_file;
 mod ls;
 mod renew;
 mod rm;
+mod update;
 
 use crate::args::user::{UserCommand, UserRoleArg};
 use crate::client::{Client, Target, call};
@@ -15,6 +16,7 @@ pub async fn dispatch(target: &Target, command: UserCommand) -> Result<(), CliEr
     match command {
         UserCommand::Create(args) => create::run(target, args).await,
         UserCommand::Renew(args) => renew::run(target, args).await,
+        UserCommand::Update(args) => update::run(target, args).await,
         UserCommand::Ls(args) => ls::run(target, args).await,
         UserCommand::Rm(args) => rm::run(target, args).await,
     }

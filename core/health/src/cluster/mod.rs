@@ -12,6 +12,8 @@ mod managers;
 mod releases;
 mod services;
 
+use crate::alarms::{dead_monitor, dead_webhook};
+use crate::reboot::unfinished_reboot;
 use crate::{Finding, NodeRef};
 pub use addresses::AddressShortage;
 use addresses::full_network;
@@ -28,6 +30,7 @@ pub use services::{
     SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED, ServiceFacts, ServiceTrouble, service_down,
     shared_writes_note, slow_start_note, waiting_canaries_note,
 };
+pub(crate) use services::{SERVICE_UNPLACED, VOLUME_HIDDEN};
 use services::{scheduling_paused, unhealthy_service};
 use swarm_model::{NodeId, NodeState};
 
@@ -68,6 +71,11 @@ pub struct ClusterFacts {
     pub releases: Vec<ReleaseFacts>,
     pub backups: Vec<BackupFacts>,
     pub is_scheduling_paused: bool,
+    /// Why the webhook, and the outside monitor, have not accepted their last calls.
+    pub webhook_failure: Option<String>,
+    pub monitor_failure: Option<String>,
+    /// The nodes that prepare a reboot, and since when.
+    pub reboots: Vec<(NodeRef, u64)>,
 }
 
 /// A host name that several nodes have.
@@ -252,6 +260,12 @@ impl ClusterCheck {
         report.findings.extend(facts.services.iter().map(unhealthy_service));
         report.findings.extend(facts.backups.iter().map(BackupFacts::finding));
         report.findings.extend(facts.releases.iter().filter_map(|release| release.finding(&facts.services)));
+        report.findings.extend(facts.webhook_failure.as_deref().map(dead_webhook));
+        report.findings.extend(facts.monitor_failure.as_deref().map(dead_monitor));
+        let reboots = facts.reboots.iter().filter(|(node, _)| !report.dead.contains(&node.id));
+        report
+            .findings
+            .extend(reboots.filter_map(|(node, at_ms)| unfinished_reboot(node, *at_ms, facts.now_ms)));
         // A finding without a time of its own gets the time at which it first appeared.
         for finding in report.findings.iter_mut().filter(|finding| finding.since_ms == 0) {
             let earlier = self.last.iter().find(|earlier| earlier.is_same_as(finding));

@@ -16,6 +16,9 @@ pub const SERVICE_FAILS: &str = "service-fails";
 pub const SERVICE_HOOK_FAILED: &str = "service-hook-failed";
 pub const SERVICE_UPDATE_PAUSED: &str = "service-update-paused";
 
+pub(crate) const SERVICE_UNPLACED: &str = "service-unplaced";
+pub(crate) const VOLUME_HIDDEN: &str = "service-volume-hidden";
+
 /// A service that does not run as it should, and the reason.
 #[derive(Debug, Clone)]
 pub struct ServiceFacts {
@@ -81,7 +84,7 @@ pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
     let ServiceFacts { name, wanted, running, trouble } = facts;
     let unplaced = |reason: &str, fix: &str| {
         (
-            "service-unplaced",
+            SERVICE_UNPLACED,
             format!("No node can run more tasks of service \"{name}\": {reason}."),
             fix.to_string(),
         )
@@ -95,7 +98,7 @@ pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
             &format!("Make a suitable node available. To activate a paused or drained node: `{}`", activate_node()),
         ),
         ServiceTrouble::AwaitsDaemon(reason) => (
-            "service-unplaced",
+            SERVICE_UNPLACED,
             format!("Service \"{name}\" is {reason}."),
             "Start that host, or swarmd on it. If the node will not return, remove it.".into(),
         ),
@@ -112,18 +115,18 @@ pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
         }
         ServiceTrouble::GaveUp(reason) => unplaced(reason, "Fix the service and deploy it again."),
         ServiceTrouble::VolumeAway(reason) => (
-            "service-unplaced",
+            SERVICE_UNPLACED,
             format!("Service \"{name}\" is waiting for its volume: {reason}."),
             format!("Make the node with the volume available again, move the volume, or fix the placement constraints that exclude it. `{}` shows where each \
                 volume is.", list_volumes()),
         ),
         ServiceTrouble::AwaitsService(other) => (
-            "service-unplaced",
+            SERVICE_UNPLACED,
             format!("Service \"{name}\" starts after a restore only once \"{other}\" is up or has completed."),
             "Fix that service, or scale it up.".into(),
         ),
         ServiceTrouble::VolumeLost { reason, host, volume, backup_ms } => (
-            "service-unplaced",
+            SERVICE_UNPLACED,
             format!("Service \"{name}\" is waiting for its volume: {reason}."),
             fix_for_lost_host(host, volume, *backup_ms),
         ),
@@ -136,7 +139,7 @@ pub(super) fn unhealthy_service(facts: &ServiceFacts) -> Finding {
             )
         }
         ServiceTrouble::NoRoom(reason) => (
-            "service-unplaced",
+            SERVICE_UNPLACED,
             format!("Cannot create more tasks for service \"{name}\": {reason}."),
             format!("Scale this service or another one down. To a full network, add a subnet: `{}`", add_subnet("NETWORK", 24)),
         ),
@@ -225,7 +228,7 @@ fn hidden_volume(name: &str, target: &str, volume: &str) -> Finding {
         fix: format!(
             "Copy the files into a named volume, and mount that at {target}. If they need not last, add {target} to the service's volumes."
         ),
-        ..Finding::new("service-volume-hidden", Severity::Risk)
+        ..Finding::new(VOLUME_HIDDEN, Severity::Risk)
     }
 }
 

@@ -10,13 +10,13 @@ use crate::{Finding, NodeRef, Severity};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::net::IpAddr;
 use ipnet::IpNet;
+use swarm_model::gateway_subnet::engine_pools;
 use swarm_model::overlaps;
 
+const BRIDGE_HIDES_NODE: &str = "docker-bridge-hides-node";
 pub(crate) const DOCKER_SUBNET_OVERLAP: &str = "docker-subnet-overlap";
-/// The pools of an engine that has none configured.
-const BUILT_IN_POOLS: [&str; 5] =
-    ["172.17.0.0/16", "172.18.0.0/15", "172.20.0.0/14", "172.24.0.0/13", "192.168.0.0/16"];
 
 /// The addresses that the engine and the cluster use on one host.
 #[derive(Debug, Clone, Copy, Default)]
@@ -29,18 +29,37 @@ pub struct AddressPlan<'a> {
     pub cluster_networks: &'a [ClusterNetwork],
     /// The subnet of `swarm_gwbridge`, while a sandbox uses that bridge.
     pub gateway: Option<IpNet>,
+    /// The addresses of other nodes to which this host would send through one of its bridges.
+    pub hidden_nodes: &'a [IpAddr],
 }
 
 impl AddressPlan<'_> {
     pub fn findings(&self, node: &NodeRef) -> Vec<Finding> {
         let networks = self.cluster_networks.iter().filter_map(|network| self.check_network(node, network));
-        networks.chain(self.check_gateway(node)).chain(self.check_pools(node)).collect()
+        let bridges = self.engine_networks.iter().filter_map(|local| self.check_bridge(node, local));
+        bridges.chain(networks).chain(self.check_gateway(node)).chain(self.check_pools(node)).collect()
+    }
+
+    fn check_bridge(&self, node: &NodeRef, local: &DockerNetwork) -> Option<Finding> {
+        let hidden =
+            |subnet: &IpNet| Some((*subnet, self.hidden_nodes.iter().find(|ip| subnet.contains(*ip))?));
+        let (subnet, address) = local.subnets.iter().filter(|_| local.is_bridge).find_map(hidden)?;
+        let (host, name) = (&node.hostname, &local.name);
+        Some(Finding {
+            object: name.clone(),
+            what: format!(
+                "The subnet {subnet} of Docker network \"{name}\" on {host} covers {address}, the address of another node."
+            ),
+            breaks: format!(
+                "{host} sends the packets for that node to its own bridge, so the two cannot reach each other."
+            ),
+            fix: move_network(name, subnet),
+            ..Finding::on(node, BRIDGE_HIDES_NODE, Severity::Broken)
+        })
     }
 
     fn check_pools(&self, node: &NodeRef) -> Option<Finding> {
-        let built_in: Vec<IpNet> = BUILT_IN_POOLS.iter().filter_map(|pool| pool.parse().ok()).collect();
-        let pools = if self.engine_pools.is_empty() { built_in.as_slice() } else { self.engine_pools };
-        let (of_engine, of_cluster) = first_overlap(pools, self.cluster_pools)?;
+        let (of_engine, of_cluster) = first_overlap(&engine_pools(self.engine_pools), self.cluster_pools)?;
         let host = &node.hostname;
         Some(Finding {
             what: format!(
@@ -159,6 +178,7 @@ mod tests {
         };
         let plan = AddressPlan {
             engine_pools: &[],
+            hidden_nodes: &[],
             engine_networks,
             cluster_pools: &nets(&["10.0.0.0/8"]),
             cluster_networks: &[
@@ -224,5 +244,25 @@ mod tests {
         let wide = bridge("wide", "172.16.0.0/12");
         assert_eq!(found(core::slice::from_ref(&wide))[0].object, "swarm_gwbridge");
         assert_eq!(found(&[DockerNetwork { is_bridge: false, ..wide }]), []);
+    }
+
+    #[test]
+    fn bridge_that_hides_a_node_is_named() {
+        let bridge = |name: &str, subnet| DockerNetwork {
+            name: name.into(),
+            is_bridge: true,
+            subnets: nets(&[subnet]),
+        };
+        let engine_networks = &[bridge("bridge", "172.17.0.0/16"), bridge("shop", "172.18.0.0/16")];
+        let plan = AddressPlan {
+            engine_networks,
+            hidden_nodes: &[[172, 18, 0, 12].into()],
+            ..AddressPlan::default()
+        };
+        let findings = plan.findings(&node());
+        assert_eq!(
+            Vec::from_iter(findings.iter().map(|one| (one.code.as_str(), one.object.as_str()))),
+            [(BRIDGE_HIDES_NODE, "shop")]
+        );
     }
 }

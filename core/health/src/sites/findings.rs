@@ -54,7 +54,7 @@ impl SiteFacts {
             problems.extend(self.logins.problems(route));
             // Any other problem of the route explains its errors.
             if problems.is_empty() {
-                problems.extend(self.server_errors(route));
+                problems.extend(self.server_errors(service, route));
             }
             let problems = problems.into_iter().filter(|problem| !is_explained(problem, &service.name));
             groups.add(problems, &service.name, Some(&route.name()));

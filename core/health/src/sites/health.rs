@@ -33,6 +33,10 @@ pub struct SiteHealth {
     /// A sentence. Empty if the site is up.
     pub reason: String,
     pub certificate_expires_ms: Option<u64>,
+    /// Its tasks accept connections, and fail most requests.
+    pub has_server_errors: bool,
+    /// `None` if it has had no request for some minutes.
+    pub has_last_request_failed: Option<bool>,
 }
 
 impl SiteHealth {
@@ -44,6 +48,8 @@ impl SiteHealth {
             state: SiteState::Unknown,
             reason: "The route has not been checked yet.".into(),
             certificate_expires_ms: None,
+            has_server_errors: false,
+            has_last_request_failed: None,
         }
     }
 }
@@ -73,8 +79,10 @@ impl SiteFacts {
             self.logins.problems(route).into_iter().map(|problem| self.login_symptom(route, problem));
         let of_target = target_symptom(service, route, self.callers);
         // Requests fail anyway while no task is ready.
-        let errors =
-            self.server_errors(route).filter(|_| !service.ready.is_empty() || route.target().is_none());
+        let errors = self
+            .server_errors(service, route)
+            .filter(|_| !service.ready.is_empty() || route.target().is_none());
+        let has_server_errors = errors.is_some();
         let symptoms =
             of_logins.chain(errors.map(error_symptom)).chain(of_host).chain(of_target).chain(of_edges);
         // `max_by_key` picks the last of equal states, so each cause is listed after its effects.
@@ -85,6 +93,11 @@ impl SiteFacts {
             state,
             reason,
             certificate_expires_ms: validity.map(|validity| validity.not_after_ms),
+            has_server_errors,
+            has_last_request_failed: self
+                .recent_results(service, route)
+                .first()
+                .map(|last| last.is_server_error),
             ..SiteHealth::unchecked(self.settings.url_of(route), route, &service.name)
         }
     }

@@ -59,6 +59,22 @@ pub(crate) fn is_fault_of_program(code: &str) -> bool {
     [Cause::TargetRefuses, Cause::ServerErrors].iter().any(|cause| cause.code() == code)
 }
 
+/// True if the object of a finding with this code is the name of a service.
+pub(crate) fn is_about_service(code: &str) -> bool {
+    let of_routes = [
+        Cause::NoReadyTask,
+        Cause::TargetRefuses,
+        Cause::TargetSilent,
+        Cause::ServerErrors,
+        Cause::LoginUnavailable,
+    ];
+    code.starts_with("service-") || of_routes.iter().any(|cause| cause.code() == code)
+}
+
+pub(super) fn is_about_all_sites(code: &str) -> bool {
+    [Cause::NoEdgeNode, Cause::CannotServe].iter().any(|cause| cause.code() == code)
+}
+
 #[derive(Debug, Clone)]
 pub(super) struct Problem {
     /// `None` if `doctor` omits it: it passes by itself, is intended, or has a finding elsewhere.

@@ -35,6 +35,8 @@ pub struct RoutedService {
     pub has_clear_text_hop: bool,
     /// True if its stack has recorded that all edge nodes have its logins, also those that are down now.
     pub has_confirmed_logins: bool,
+    /// How long ago a server behind it, such as its database, has last started. Earlier errors say nothing about the site now.
+    pub backend_age_ms: Option<u64>,
 }
 
 #[derive(Debug, Clone)]

@@ -43,6 +43,7 @@ fn site(certificate: CertificateFacts) -> SiteFacts {
     };
     let endpoint = EndpointId::from_random([1; 16]);
     let service = RoutedService {
+        backend_age_ms: None,
         name: "web".into(),
         routes: vec![route("/", 8000), route("/api", 9000)],
         wanted: 1,
@@ -518,4 +519,26 @@ fn first_start_and_restart_get_time_before_they_are_listed() {
     assert_eq!(facts.unchecked_parts()[0], "the sites of web (still starting)");
     let refused = Finding { code: "route-target-refused".into(), ..no_task };
     assert_eq!(facts.patience().delay_ms(&refused), 60_000);
+}
+
+#[test]
+fn errors_of_a_quiet_site_end_with_its_recovery_or_its_backends_start() {
+    assert_eq!(codes(&with_results(&[(17, 5, true), (3, 1, false)])), ["route-server-errors"]);
+    assert!(codes(&with_results(&[(17, 30, true), (3, 1, false)])).is_empty());
+    let mut facts = with_results(&[(20, 30, true)]);
+    facts.services[0].backend_age_ms = Some(20_000);
+    assert!(codes(&facts).is_empty());
+}
+
+#[test]
+fn finding_that_explains_an_outage_comes_first_and_names_the_sites() {
+    let mut facts = site(CertificateFacts::None);
+    facts.services[0].ready.clear();
+    let findings = ["db", "web"].map(|name| crate::service_down(name, Some("no room")).into());
+    let shown = with_headlines(&findings, &facts.site_health());
+    assert_eq!(
+        shown[0].finding.what,
+        "shop.test and shop.test/api are down. Service \"web\" is down: no room."
+    );
+    assert_eq!(shown[1], findings[0]);
 }

@@ -119,6 +119,7 @@ fn node(n: u8, faults: &[TunnelFault]) -> Node {
         role: Role::Worker,
         availability: Availability::Active,
         keeps_stuck_tasks: false,
+        reboot_announced_ms: None,
         labels: Labels::new(),
         addr: [192, 0, 2, n].into(),
         data_path_addr: [192, 0, 2, n].into(),

@@ -3,22 +3,28 @@
 //! Every host but the founder joins as a paused worker, so that one that the others cannot reach gets no task and no vote.
 
 mod steps;
+mod upkeep;
 
 pub use steps::{Entry, HostPlan, INSTALL_WIREGUARD, Plan, Preparation};
+pub(crate) use upkeep::neglect_warnings;
 
 use crate::cluster::{Cluster, Member};
-use crate::facts::DockerState;
 use crate::host::{Host, Membership};
 use crate::network;
 use crate::notes::Inheritance;
 use crate::outline::{Obstacle, listed};
 use crate::package_choice::{self, PackageChoice, PackageSource};
 use crate::requirements;
+use crate::version::Version;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::net::IpAddr;
 use swarm_model::{Availability, Role, is_dns_name, is_localhost};
+
+/// Earlier daemons would tell the managers that the original leaves.
+const FIRST_WITH_COPY_MARK: Version = Version(0, 13, 0);
 
 pub struct Request<'a> {
     pub hosts: &'a [Host],
@@ -62,7 +68,7 @@ pub fn plan(request: &Request<'_>) -> Result<Plan, Vec<Obstacle>> {
     for (position, host) in request.hosts.iter().enumerate() {
         if let Some(member) = request.cluster.member_on(host) {
             obstacles.extend(request.member_obstacle(host, member));
-            hosts.insert(position, request.plan_member(host, member));
+            hosts.insert(position, request.plan_member(host, member, &mut obstacles));
         } else if !host.is_given {
             continue;
         } else if let Some(obstacle) = request.foreign_membership(host) {
@@ -76,6 +82,7 @@ pub fn plan(request: &Request<'_>) -> Result<Plan, Vec<Obstacle>> {
     }
     let mut staying = request.cluster.clone();
     staying.members.retain(|member| !hosts.values().any(|plan| plan.replaces.contains(member)));
+    move_members(&mut staying, request.hosts, &hosts);
     obstacles.extend(name_obstacles(&new, &staying));
     request.choose_managers(&mut hosts, &staying);
     staying.is_encrypted = staying.is_encrypted.or(request.encrypts);
@@ -86,9 +93,24 @@ pub fn plan(request: &Request<'_>) -> Result<Plan, Vec<Obstacle>> {
     if networks.iter().flatten().next().is_some_and(|best| best.is_encrypted(&staying)) {
         obstacles.extend(new.iter().flat_map(|(_, host)| requirements::of_encryption(host, staying.ports)));
     }
+    let nodes = networks.iter().flatten().next().map(|best| best.all_addresses(&staying)).unwrap_or_default();
+    obstacles.extend(new.iter().filter_map(|(_, host)| requirements::of_bridge(host, &nodes)));
     match networks {
         Ok(networks) if obstacles.is_empty() => Ok(Plan { hosts, networks, staying }),
         networks => Err(obstacles.into_iter().chain(networks.err()).collect()),
+    }
+}
+
+/// Gives the members their new addresses, so that the firewalls follow.
+fn move_members(cluster: &mut Cluster, hosts: &[Host], plans: &BTreeMap<usize, HostPlan>) {
+    for (position, plan) in plans {
+        let id = hosts.get(*position).and_then(|host| host.node.as_ref()).map(|node| &node.id);
+        let member = cluster.members.iter_mut().find(|member| Some(&member.id) == id);
+        if let Some((member, address)) = member.zip(plan.new_address) {
+            member.address = address;
+            member.data_address = address;
+            member.voter.iter_mut().for_each(|voter| voter.address.set_ip(address));
+        }
     }
 }
 
@@ -127,6 +149,14 @@ impl Request<'_> {
 
     /// For a host that the cluster does not list.
     fn foreign_membership(&self, host: &Host) -> Option<Obstacle> {
+        if host.is_copy {
+            let help = format!(
+                "run `swarmctl -H {} leave --force` while the original is running",
+                host.destination.url()
+            );
+            let is_old = host.facts.swarmd.version < Some(FIRST_WITH_COPY_MARK);
+            return is_old.then(|| Obstacle::new(&host.destination, "it is a copy of another node", help));
+        }
         if host.is_stopped_node() {
             return Some(stopped(host));
         }
@@ -139,9 +169,36 @@ impl Request<'_> {
         Some(Obstacle::new(&host.destination, cause, help))
     }
 
-    fn plan_member(&self, host: &Host, member: &Member) -> HostPlan {
+    /// `None` unless the host has lost the member's address, and the user has named it.
+    fn new_address(&self, host: &Host, member: &Member) -> Result<Option<IpAddr>, Obstacle> {
+        let Some(lost) = host.lost_address().filter(|_| host.is_given) else { return Ok(None) };
+        let obstacle = |cause: String, help: &str| Obstacle::new(&host.destination, cause, help);
+        let has_session = host.node.as_ref().is_some_and(|node| !node.session_manager.is_empty());
+        if member.is_ready() && !has_session {
+            let cause = format!(
+                "it lacks the address {lost} of node \"{}\", which is Ready, so it may be a copy",
+                member.name
+            );
+            return Err(obstacle(cause, "name the original too, or try again when that node is Down"));
+        }
+        let is_plain = member.address == lost && member.data_address == lost;
+        let is_free = |ip: &IpAddr| !self.cluster.addresses().contains(ip);
+        let found = network::closest(host, lost, self.interface).filter(|ip| is_plain && is_free(ip));
+        let help = "restore that address, choose an interface with `--interface NAME`, or run `swarmctl rejoin --advertise-addr` there";
+        found.map(Some).ok_or_else(|| {
+            obstacle(format!("it has lost its address {lost}, and has no other one like it"), help)
+        })
+    }
+
+    fn plan_member(&self, host: &Host, member: &Member, obstacles: &mut Vec<Obstacle>) -> HostPlan {
+        let mut preparations =
+            if host.is_given { upkeep::repairs(host, member, self.cluster) } else { Vec::new() };
+        preparations.extend(access(host));
+        let new_address = self.new_address(host, member);
+        obstacles.extend(new_address.clone().err());
         HostPlan {
-            preparations: Vec::from_iter(access(host)),
+            preparations,
+            new_address: new_address.ok().flatten(),
             inheritance: self.inheritance(host, &[]),
             is_activated: host.is_given
                 && host.notes.joins_paused
@@ -156,15 +213,8 @@ impl Request<'_> {
         let mut preparations = Vec::new();
         preparations
             .extend((host.membership() == Some(Membership::Pending)).then_some(Preparation::CancelJoin));
-        match host.facts.docker.state {
-            DockerState::Missing => preparations.push(Preparation::InstallDocker),
-            DockerState::Stopped | DockerState::Disabled => preparations.push(Preparation::StartDocker),
-            DockerState::Running => {}
-        }
-        preparations.extend(
-            (host.facts.system.lacks_restic && host.facts.system.has_apt)
-                .then_some(Preparation::InstallRestic),
-        );
+        preparations.extend(upkeep::programs(host));
+        preparations.extend(host.is_copy.then_some(Preparation::ResetCopy));
         match self.choose_package(host) {
             Ok(choice) if choice.package.runs_on(host) && host.kept_package.is_some() => {}
             Ok(choice) => preparations.push(Preparation::Install(choice)),
@@ -174,12 +224,7 @@ impl Request<'_> {
             host.given_name.clone().filter(|name| name != host.present_name()).map(Preparation::SetName),
         );
         preparations.extend(access(host));
-        if let Some(firewall) = host.facts.firewall.as_ref().filter(|firewall| !firewall.has_web_rule) {
-            preparations.push(Preparation::OpenWeb {
-                firewall: firewall.program.clone(),
-                ports: self.cluster.ports.web,
-            });
-        }
+        preparations.extend(upkeep::web_rule(host, self.cluster));
         let former =
             self.cluster.members.iter().filter(|member| member.is_gone() && host.has_address(member.address));
         let replaces: Vec<Member> = former.cloned().collect();
@@ -190,6 +235,7 @@ impl Request<'_> {
             replaces,
             is_activated: entry == Entry::Join,
             is_promoted: false,
+            new_address: None,
         }
     }
 

@@ -1,5 +1,6 @@
 //! The steps of `host init` and `host add`, and their wording.
 
+use super::upkeep::neglect_warning;
 use crate::cluster::{Cluster, Member};
 use crate::host::Host;
 use crate::network::Network;
@@ -12,9 +13,10 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
+use core::net::IpAddr;
 use swarm_model::Availability;
 
-/// This is no [`Preparation`], because it depends on the network that the probes choose.
+/// For a new host, this is no [`Preparation`], because it depends on the network that the probes choose.
 pub const INSTALL_WIREGUARD: &str = "install wireguard-go, because the kernel has no WireGuard";
 
 #[derive(Debug, Clone)]
@@ -38,6 +40,8 @@ pub struct HostPlan {
     /// It has joined paused, or will.
     pub is_activated: bool,
     pub is_promoted: bool,
+    /// For a member that has lost its address.
+    pub new_address: Option<IpAddr>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,19 +53,33 @@ pub enum Entry {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Preparation {
     CancelJoin,
+    /// Drops the identity of the node from whose snapshot the host was made.
+    ResetCopy,
+    EnableDaemon,
+    InstallWireguard,
     InstallDocker,
     StartDocker,
     InstallRestic,
     Install(PackageChoice),
     SetName(String),
-    GrantAccess { user: String },
-    OpenWeb { firewall: String, ports: [u16; 2] },
+    GrantAccess {
+        user: String,
+    },
+    OpenWeb {
+        firewall: String,
+        ports: [u16; 2],
+    },
 }
 
 impl fmt::Display for Preparation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::CancelJoin => f.write_str("cancel its unfinished join"),
+            Self::ResetCopy => {
+                f.write_str("reset it, because it is a copy of another node; its volumes stay on it, unused")
+            }
+            Self::EnableDaemon => f.write_str("start swarmd at every boot"),
+            Self::InstallWireguard => f.write_str(INSTALL_WIREGUARD),
             Self::InstallDocker => f.write_str("install Docker"),
             Self::StartDocker => f.write_str("start Docker, now and at every boot"),
             Self::InstallRestic => f.write_str("install restic, for backups"),
@@ -89,9 +107,13 @@ impl Plan {
         let Some(best) = self.networks.first() else { return outline };
         for (position, host) in hosts.iter().enumerate() {
             let Some(plan) = self.hosts.get(&position) else {
-                outline
-                    .warnings
-                    .push(format!("{} is in the context, but not in the cluster", host.destination));
+                let destination = &host.destination;
+                outline.warnings.push(match host.is_copy {
+                    true => format!(
+                        "{destination} is a copy of another node; `swarmctl host add {destination}` resets it"
+                    ),
+                    false => format!("{destination} is in the context, but not in the cluster"),
+                });
                 continue;
             };
             for preparation in &plan.preparations {
@@ -112,6 +134,12 @@ impl Plan {
 
     fn describe_member(&self, host: &Host, plan: &HostPlan, outline: &mut Outline) {
         let name = host.name();
+        if let Some(address) = plan.new_address {
+            outline.add(name, format!("continue at its new address {address}"));
+        }
+        if !host.is_given {
+            outline.warnings.extend(neglect_warning(host, &self.staying, Vec::new()));
+        }
         if plan.is_promoted {
             outline.add(name, "become a manager");
         }

@@ -1,5 +1,6 @@
 //! Hosts and clusters for the tests of the planners.
 
+mod reboot;
 mod removal;
 mod setup;
 mod upgrade;
@@ -31,6 +32,7 @@ fn host_with(n: usize, report: &str) -> Host {
         kept_package: None,
         notes: Notes::default(),
         clock_offset_s: 0,
+        is_copy: false,
     }
 }
 

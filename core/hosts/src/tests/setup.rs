@@ -211,3 +211,66 @@ fn flag_decides_about_encryption_only_for_a_new_cluster() {
     let request = Request { hosts: &hosts, cluster: &cluster, encrypts: Some(true), ..request };
     assert_obstacles(plan(&request), &["update --encryption on"]);
 }
+
+/// The worker h2, which now has only this address.
+fn readdressed(hosts: &[Host], address: &str) -> Host {
+    let report = format!("address eth1 {address}; swarmd state; swarmd version 0.13.0; firewall ufw");
+    let node = NodeInfo {
+        data_path_addr: "10.0.0.2".into(),
+        session_manager: String::new(),
+        ..hosts[1].node.clone().unwrap()
+    };
+    Host { node: Some(node), ..host_with(9, &report) }
+}
+
+#[test]
+fn member_gets_what_it_lacks_only_if_it_is_named() {
+    let (mut hosts, cluster) = cluster(1, 0);
+    hosts[0].facts =
+        host_with(1, "address eth1 10.0.0.1; firewall ufw; firewall-open 22; docker disabled").facts;
+    let outline = |hosts: &[Host]| planned(hosts, &cluster, Roles::Automatic).unwrap().outline(hosts);
+    assert!(
+        outline(&hosts).steps.is_empty() && outline(&hosts).warnings[0].contains("open ports 80 and 443")
+    );
+    hosts[0].is_given = true;
+    assert_eq!(outline(&hosts).steps.len(), 2);
+    hosts[0].facts =
+        host_with(1, "address eth1 10.0.0.1; firewall ufw; firewall-open 80; firewall-open 443").facts;
+    assert_eq!(outline(&hosts), Outline::default(), "the user's own rules count");
+}
+
+#[test]
+fn member_continues_at_a_new_address_that_the_firewalls_admit() {
+    let (mut hosts, mut cluster) = cluster(1, 1);
+    hosts[0].facts = host_with(1, "address eth1 10.0.0.1; firewall ufw; firewall-peer 10.0.0.2").facts;
+    hosts[1] = readdressed(&hosts, "10.0.0.22");
+    assert_obstacles(planned(&hosts, &cluster, Roles::Given(None)), &["may be a copy"]);
+    cluster.members[1].state = NodeState::Down;
+    let plan = planned(&hosts, &cluster, Roles::Given(None)).unwrap();
+    assert_eq!((plan.hosts[&1].new_address, plan.hosts[&1].entry), (Some(ip("10.0.0.22")), None));
+    let change =
+        FirewallChange::admitting(&plan.networks[0].all_addresses(&plan.staying), &hosts[0]).unwrap();
+    assert_eq!((change.open, change.close), ([ip("10.0.0.22")].into(), [ip("10.0.0.2")].into()));
+}
+
+#[test]
+fn copy_of_a_member_is_reset_and_joins_as_a_new_node() {
+    let (mut hosts, cluster) = cluster(1, 1);
+    hosts.push(readdressed(&hosts, "10.0.0.3"));
+    mark_copies(&mut hosts);
+    assert_eq!(Vec::from_iter(hosts.iter().map(|host| host.is_copy)), [false, false, true]);
+    assert_obstacles(planned(&hosts, &cluster, Roles::Given(None)), &["also called \"h2\""]);
+    hosts[2].given_name = Some("h3".into());
+    let plan = planned(&hosts, &cluster, Roles::Given(None)).unwrap();
+    assert_eq!(
+        (&plan.hosts[&2].preparations[0], plan.hosts[&2].entry),
+        (&Preparation::ResetCopy, Some(Entry::Join))
+    );
+}
+
+#[test]
+fn docker_from_snap_and_a_bridge_over_a_node_are_obstacles() {
+    assert_obstacles(init(&[host_with(1, "address eth0 10.0.0.1; docker snap")]), &["snap"]);
+    let host = |n| host_with(n, &format!("address eth0 172.17.9.{n}; docker stopped; docker default-bridge"));
+    assert_obstacles(init(&[host(1), host(2)]), &["node at 172.17.9.2", "node at 172.17.9.1"]);
+}

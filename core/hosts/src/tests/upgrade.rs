@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::host::Replica;
-use crate::upgrade::{Request, baseline, check_recovery, plan};
+use crate::rolling::check_recovery;
+use crate::upgrade::{Request, baseline, plan};
 
 fn request<'a>(hosts: &'a [Host], cluster: &'a Cluster) -> Request<'a> {
     Request {

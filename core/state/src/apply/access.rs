@@ -8,7 +8,7 @@
 //! to show them. For every other token only a digest is stored.
 
 use super::{Step, eviction, name_owners, node};
-use crate::entry::access::{AdmitByToken, CreateToken, CreateUser};
+use crate::entry::access::{AdmitByToken, CreateToken, CreateUser, UpdateGrants};
 use crate::limits::{ENDED_TOKEN_MS, MAX_TOKENS, MAX_USERS};
 use crate::size;
 use crate::{NameChange, Refusal, Reply};
@@ -168,6 +168,7 @@ pub fn create_user(step: &mut Step<'_>, create: &CreateUser) -> Result<Reply, Re
         outdated_ms: None,
         rotation,
         grants: create.grants.clone(),
+        grants_changed: None,
     });
     step.state.tables.users.insert(create.user, Arc::clone(&user));
     if user.grants.is_some() {
@@ -187,6 +188,22 @@ pub fn renew_user(step: &mut Step<'_>, id: UserId, expires_ms: u64) -> Result<Re
         )));
     }
     Arc::make_mut(user).expires_ms = expires_ms.max(user.expires_ms);
+    Ok(Reply::User(Arc::clone(user)))
+}
+
+pub fn update_grants(step: &mut Step<'_>, update: &UpdateGrants) -> Result<Reply, Refusal> {
+    let id = update.user;
+    let user = step.state.tables.users.get_mut(&id).ok_or_else(|| Refusal::UserNotFound(id.to_string()))?;
+    let Some(grants) = &user.grants else {
+        return Err(Refusal::Invalid(alloc::format!(
+            "user \"{}\" is no deployer, and has no grants",
+            user.name
+        )));
+    };
+    let grants = grants.changed(&update.added, &update.revoked).map_err(Refusal::Invalid)?;
+    let changed = Arc::make_mut(user);
+    changed.grants = Some(Arc::new(grants));
+    changed.grants_changed = Some(step.index);
     Ok(Reply::User(Arc::clone(user)))
 }
 

@@ -27,6 +27,7 @@ mod name_owners;
 mod names;
 mod network;
 mod node;
+mod notifications;
 mod one_off;
 mod ownership;
 mod port_modes;
@@ -93,6 +94,7 @@ fn apply_entry(state: &mut State, index: Revision, entry: &Entry, is_of_release:
     let reply = step.run(&entry.command).unwrap_or_else(Reply::Refused);
     closing_networks::remove_vacated(&mut step);
     releases::follow(&mut step, &entry.command, &reply);
+    notifications::end_restore(step.state);
     let mut events = step.events;
     let former_edge = state.edge().cloned();
     state.refresh_edge(&mut events);
@@ -164,6 +166,7 @@ impl Step<'_> {
             Command::AdmitByToken(admit) => access::admit_by_token(self, admit),
             Command::CreateUser(create) => access::create_user(self, create),
             Command::RenewUser { user, expires_ms } => access::renew_user(self, *user, *expires_ms),
+            Command::UpdateGrants(update) => access::update_grants(self, update),
             Command::RemoveUser { user } => access::remove_user(self, *user),
             Command::AddKeyGeneration(new) => key_generations::add(self, new),
             Command::NoteIncarnation(note) => node::note_incarnation(self, note),
@@ -208,6 +211,7 @@ impl Step<'_> {
             Command::AdvanceRelease(advance) => releases::advance(self, advance),
             Command::NoteTunnel(note) => encryption::note_tunnel(self, note),
             Command::ChangeBackups(change) => backups::change(self, change),
+            Command::ChangeNotifications(change) => Ok(notifications::change(self, change)),
             Command::AdvanceEncryption(advance) => Ok(encryption::advance(self, advance)),
             Command::SetCutOff { node, is_cut_off } => node::set_cut_off(self, *node, *is_cut_off),
         }

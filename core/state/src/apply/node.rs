@@ -73,6 +73,7 @@ pub fn insert(step: &mut Step<'_>, admit: &AdmitNode, manager: Option<ManagerInf
         incarnation: None,
         engine: None,
         keeps_stuck_tasks: false,
+        reboot_announced_ms: None,
         is_cut_off: false,
         tunnel: None,
         announced_stop: false,

@@ -78,13 +78,19 @@ pub fn migrate(state: &mut State) {
     }
 }
 
-/// Rejects a deployer's command if the leader's check no longer holds. Grants and owners never change, so only the removal of the
-/// user and changes to the stack's services matter.
+/// Rejects a deployer's command if the leader's check no longer holds. Owners never change, so only changes to the user and to the
+/// stack's services matter.
 pub fn check_still_valid(state: &State, confined: &Confined) -> Result<(), Refusal> {
-    let grants = state.user(&confined.user).and_then(|user| user.grants.as_ref());
+    let user = state.user(&confined.user);
+    let grants = user.and_then(|user| user.grants.as_ref());
     let grants =
         grants.ok_or_else(|| Refusal::NotPermitted("the user of this identity was removed".to_string()))?;
-    if state.services().any(|service| service.revision > confined.checked_at && grants.owns(&service.stack)) {
+    let has_other_grants = user.and_then(|user| user.grants_changed) > Some(confined.checked_at);
+    if has_other_grants
+        || state
+            .services()
+            .any(|service| service.revision > confined.checked_at && grants.owns(&service.stack))
+    {
         return Err(Refusal::CheckOutdated);
     }
     Ok(())

@@ -17,7 +17,7 @@ pub fn update(step: &mut Step<'_>, command: &UpdateNode) -> Result<Reply, Refusa
         let host = before.hostname.clone();
         return Err(Refusal::NodeChanged { host, expected, found: before.revision });
     }
-    let mut node = apply_update(&before, &command.update)?;
+    let mut node = apply_update(&before, &command.update, step.wall_ms)?;
     size::check_object("the node", size::of_node(&node.hostname, &node.labels))?;
     match (before.role, node.role) {
         (Role::Manager, Role::Worker) => check_demotion(step, &before)?,
@@ -31,7 +31,7 @@ pub fn update(step: &mut Step<'_>, command: &UpdateNode) -> Result<Reply, Refusa
     Ok(put(step, node))
 }
 
-fn apply_update(before: &Node, update: &NodeUpdate) -> Result<Node, Refusal> {
+fn apply_update(before: &Node, update: &NodeUpdate, now_ms: u64) -> Result<Node, Refusal> {
     let mut node = before.clone();
     for label in &update.labels_remove {
         if node.labels.remove(label).is_none() {
@@ -44,7 +44,11 @@ fn apply_update(before: &Node, update: &NodeUpdate) -> Result<Node, Refusal> {
     if update.keeps_stuck_tasks && update.availability != Some(Availability::Drain) {
         return Err(Refusal::Invalid("only a drain can keep the tasks that cannot move".into()));
     }
+    if update.prepares_reboot && matches!(update.availability, None | Some(Availability::Active)) {
+        return Err(Refusal::Invalid("only a paused or drained node can prepare a reboot".into()));
+    }
     if let Some(availability) = update.availability {
+        node.reboot_announced_ms = update.prepares_reboot.then_some(now_ms);
         node.availability = availability;
         node.keeps_stuck_tasks = update.keeps_stuck_tasks;
     }

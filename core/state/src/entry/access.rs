@@ -55,3 +55,11 @@ pub struct Confined {
     pub checked_at: Revision,
     pub command: Command,
 }
+
+/// The stack of both grants is ignored.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateGrants {
+    pub user: UserId,
+    pub added: Grants,
+    pub revoked: Grants,
+}

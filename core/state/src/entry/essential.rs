@@ -50,6 +50,8 @@ impl Command {
             | Self::FinishRotation { .. } => true,
             // Removing a service or an image may be the way to free the disk.
             Self::RemoveService { .. } | Self::RemoveImage { .. } => true,
+            // Somebody must hear of the full disk.
+            Self::ChangeNotifications(_) => true,
             // Until it stops the tasks, a move can wait without harm.
             Self::AdvanceMove(advance) => advance.step != MoveStep::StopTasks,
             // A failed backup must be seen, and a restore may have stopped tasks.
@@ -93,6 +95,7 @@ impl Command {
             | Self::CreateUser(_)
             | Self::RemoveUser { .. }
             | Self::RenewUser { .. }
+            | Self::UpdateGrants(_)
             | Self::AddKeyGeneration(_)
             | Self::CreateService(_)
             | Self::CreateFile(_)

@@ -11,10 +11,11 @@ use swarm_model::{
     ANONYMOUS_VOLUMES_LEVEL, BACKUPS_LEVEL, BIND_COPIES_LEVEL, CRASH_GRACE_LEVEL, DATA_LEVEL, DEPLOYER_LEVEL,
     DnsName, FIRST_RELEASED_LEVEL, FULL_DISK_LEVEL, FailureReason, GROWTH_LEVEL, HAND_OVER_LEVEL,
     IMAGES_LEVEL, IPV6_DISABLED_LEVEL, KEPT_TASKS_LEVEL, LOGIN_LEVEL, LOWEST_LEVEL, MACVLAN_LEVEL,
-    ORPHANS_LEVEL, POLICY_LEVEL, REACHABILITY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL, RELEASE_RUNS_LEVEL,
-    RELEASES_LEVEL, RESCHEDULE_LEVEL, RESTARTS_LEVEL, RESTORE_POINTS_LEVEL, ROUTES_LEVEL,
-    SAFE_DEFAULTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SHARES_LEVEL, SIZED_SUBNETS_LEVEL, SLOTS_LEVEL,
-    TUNNELS_LEVEL, TaskStatus, USER_RENEWAL_LEVEL, VOLUME_MOVES_LEVEL, highest_level,
+    NOTIFICATIONS_LEVEL, ORPHANS_LEVEL, POLICY_LEVEL, REACHABILITY_LEVEL, READINESS_LEVEL, REBALANCE_LEVEL,
+    REBOOT_LEVEL, RELEASE_RUNS_LEVEL, RELEASES_LEVEL, RESCHEDULE_LEVEL, RESTARTS_LEVEL, RESTORE_POINTS_LEVEL,
+    ROUTES_LEVEL, SAFE_DEFAULTS_LEVEL, SCHEDULES_LEVEL, SERVICES_LEVEL, SHARES_LEVEL, SIZED_SUBNETS_LEVEL,
+    SLOTS_LEVEL, TUNNELS_LEVEL, TaskStatus, USER_RENEWAL_LEVEL, USER_UPDATE_LEVEL, VOLUME_MOVES_LEVEL,
+    highest_level,
 };
 
 impl Command {
@@ -90,6 +91,8 @@ impl Command {
             Self::SetCutOff { .. } => REACHABILITY_LEVEL,
             Self::NoteTunnel(_) | Self::AdvanceEncryption(_) => TUNNELS_LEVEL,
             Self::ChangeBackups(_) => BACKUPS_LEVEL,
+            Self::ChangeNotifications(_) => NOTIFICATIONS_LEVEL,
+            Self::UpdateGrants(_) => USER_UPDATE_LEVEL,
             Self::RenewUser { .. } => USER_RENEWAL_LEVEL,
             Self::AdvanceRelease(_) => RELEASE_RUNS_LEVEL,
             Self::ChangeHistory(_) | Self::AdvanceHook(_) | Self::Promote(_) => RELEASES_LEVEL,
@@ -104,7 +107,10 @@ impl Command {
             Self::CreateEndpoints(create) => {
                 create.endpoints.iter().map(NewEndpoint::level).fold(LOWEST_LEVEL, u32::max)
             }
-            Self::UpdateNode(node) => highest_level(&[(node.update.keeps_stuck_tasks, KEPT_TASKS_LEVEL)]),
+            Self::UpdateNode(node) => highest_level(&[
+                (node.update.keeps_stuck_tasks, KEPT_TASKS_LEVEL),
+                (node.update.prepares_reboot, REBOOT_LEVEL),
+            ]),
             Self::UpdateSettings(change) => change.level(),
             Self::RotateRoot(rotate) => highest_level(&[(rotate.force_rotate.is_some(), SERVICES_LEVEL)]),
             Self::CreateUser(create) => highest_level(&[

@@ -14,13 +14,14 @@ mod essential;
 pub mod gates;
 pub mod jobs;
 mod level;
+pub mod notifications;
 pub mod releases;
 pub mod root;
 pub mod secrets_and_configs;
 pub mod services;
 pub mod volumes;
 
-use access::{AdmitByToken, Confined, CreateToken, CreateUser};
+use access::{AdmitByToken, Confined, CreateToken, CreateUser, UpdateGrants};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -33,6 +34,7 @@ use encryption::{AdvanceEncryption, NoteTunnel};
 use gates::{AdvanceHook, Promote};
 use ipnet::{IpNet, Ipv4Net};
 use jobs::ChangeRun;
+use notifications::NotificationChange;
 use releases::{AdvanceRelease, ChangeHistory};
 use root::RotateRoot;
 use secrets_and_configs::{CreateFile, UpdateFile};
@@ -285,6 +287,10 @@ pub enum Command {
     AdvanceEncryption(AdvanceEncryption),
     /// Since `BACKUPS_LEVEL`. → `Done`.
     ChangeBackups(Box<BackupChange>),
+    /// Since `NOTIFICATIONS_LEVEL`. → `Done`.
+    ChangeNotifications(Box<NotificationChange>),
+    /// Since `USER_UPDATE_LEVEL`. → `Reply::User`.
+    UpdateGrants(Box<UpdateGrants>),
 }
 
 impl Command {

@@ -212,7 +212,7 @@ impl State {
     }
 
     /// Also those through others.
-    pub(super) fn all_dependencies_of<'s>(&'s self, service: &'s Service) -> Vec<&'s Service> {
+    pub fn all_dependencies_of<'s>(&'s self, service: &'s Service) -> Vec<&'s Service> {
         let mut found = BTreeMap::new();
         let mut open = Vec::from([service]);
         while let Some(next) = open.pop() {

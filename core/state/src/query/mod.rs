@@ -10,6 +10,7 @@ pub mod images;
 mod logins;
 pub(crate) mod migrations;
 mod mounts;
+mod notifications;
 mod releases;
 mod room;
 pub mod root;
@@ -174,7 +175,7 @@ impl State {
             node: node.id,
             hostname: node.hostname.clone(),
             data_path_addr: self.vtep(node),
-            is_drained: node.is_drained(),
+            is_drained: node.is_vacated(),
             is_absent: node.is_absent(),
             // A node answers checks only if the manager of its session has sent it this field. Managers of an older release do not
             // send it, so the cluster's level counts too.

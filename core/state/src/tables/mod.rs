@@ -16,9 +16,10 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use swarm_model::{
     AcmeAccount, BackupSettings, BackupStatus, BackupSubject, Cluster, ClusterImage, DnsName, Endpoint,
-    EndpointId, ImageRef, IssuedToken, Network, NetworkId, Node, NodeId, OutdatedCopy, RequestId, Revision,
-    SecretOrConfig, SecretOrConfigId, Service, ServiceId, SessionId, SiteCertificate, SiteName, Slot, SlotId,
-    StackHistory, Task, TaskId, TokenId, User, UserId, Volume, VolumeMove, VolumeRestore,
+    EndpointId, ImageRef, IssuedToken, Network, NetworkId, Node, NodeId, Notifications, OutdatedCopy,
+    RequestId, Revision, SecretOrConfig, SecretOrConfigId, Service, ServiceId, SessionId, SiteCertificate,
+    SiteName, Slot, SlotId, StackHistory, Task, TaskId, TokenId, User, UserId, Volume, VolumeMove,
+    VolumeRestore,
 };
 
 /// The rows are behind `Arc`, so a clone for a snapshot copies only pointers, and a later change copies only one row.
@@ -97,6 +98,9 @@ pub struct Tables {
     pub backup_statuses: BTreeMap<BackupSubject, Arc<BackupStatus>>,
     #[serde(default, with = "rows", skip_serializing_if = "BTreeMap::is_empty")]
     pub restores: BTreeMap<RequestId, Arc<VolumeRestore>>,
+    /// Since `NOTIFICATIONS_LEVEL`.
+    #[serde(default, skip_serializing_if = "Notifications::is_default")]
+    pub notifications: Arc<Notifications>,
 }
 
 /// The volume of a global service on one node. Its slot is 0.

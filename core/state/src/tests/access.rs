@@ -239,3 +239,30 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn grants_of_a_deployer_change_and_void_earlier_checks() {
+    use crate::{Confined, UpdateGrants};
+    let mut log = Log::new();
+    let hosts = |names: &[&str]| swarm_model::Grants {
+        stack: "shop".into(),
+        hosts: names.iter().map(|name| name.parse().unwrap()).collect(),
+        ..Default::default()
+    };
+    let grants = Some(hosts(&["a.test"]).into());
+    let expires_ms = log.now_ms + HOUR;
+    log.ask(Command::CreateUser(CreateUser {
+        user: id(1),
+        name: "ci".into(),
+        role: UserRole::Deployer,
+        expires_ms,
+        grants,
+    }));
+    let checked_at = log.state.revision();
+    let update = |added, revoked| Command::UpdateGrants(UpdateGrants { user: id(1), added, revoked }.into());
+    log.ask(update(hosts(&["b.test"]), hosts(&["a.test"])));
+    assert_eq!(log.state.user(&id(1)).unwrap().grants.as_deref(), Some(&hosts(&["b.test"])));
+    assert!(matches!(log.refused(update(hosts(&[]), hosts(&["a.test"]))), Refusal::Invalid(_)));
+    let earlier = Confined { user: id(1), checked_at, command: Command::NoOp };
+    assert_eq!(log.refused(Command::Confined(earlier.into())), Refusal::CheckOutdated);
+}

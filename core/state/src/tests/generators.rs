@@ -241,6 +241,7 @@ fn update_node() -> impl Strategy<Value = Command> {
                 role,
                 availability,
                 keeps_stuck_tasks: false,
+                prepares_reboot: false,
                 labels_add: add.into_iter().map(|n| (label(n), String::from("x"))).collect(),
                 labels_remove: remove.into_iter().map(label).collect(),
             };

@@ -22,6 +22,7 @@ mod name_owners;
 mod network_labels;
 mod networks;
 mod nodes;
+mod notifications;
 mod open_transfers;
 mod outgoing_routes;
 mod ownership;

@@ -43,6 +43,7 @@ pub async fn get(ctx: &ManagerContext, scope: &StackScope) -> Result<v1::GetClus
             rotation: rotation(state),
             encryption_switch: encryption_switch(state),
             backups: backup_status::overview(state, swarm_os::now_ms()),
+            notifications: Some(super::notifications::overview(state)),
             deployer_stack: String::new(),
             manager_addresses: state.managers().iter().map(|manager| manager.addr.to_string()).collect(),
             findings: ctx.health.findings().iter().map(Into::into).collect(),

@@ -1,4 +1,4 @@
-//! Reports the progress of a node's drain, and forecasts its removal.
+//! Reports the progress of a node's drain, and forecasts its removal or reboot.
 
 use super::state_copy::{StateCopy, limit_for};
 use crate::access::Authorized;
@@ -7,9 +7,12 @@ use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
 use std::collections::BTreeSet;
 use swarm_identity::random;
-use swarm_model::{Purpose, ServiceId};
+use swarm_model::{Node, Purpose, ServiceId};
 use swarm_os::now_ms;
-use swarm_planner::{DrainPhase, DrainSlot, drain_status, must_stay_worker, removal_losses};
+use swarm_planner::{
+    DrainPhase, DrainSlot, RebootFate, RebootTask, drain_status, must_stay_worker, reboot_tasks,
+    removal_losses, work_before_reboot,
+};
 use swarm_proto::v1;
 use swarm_state::State;
 use tokio::task::spawn_blocking;
@@ -43,7 +46,8 @@ fn report(ctx: &ManagerContext, request: &v1::GetDrainRequest) -> Result<v1::Get
         Ok(v1::GetDrainResponse {
             node: node.id.to_string(),
             hostname: node.hostname.clone(),
-            is_drained: node.is_drained(),
+            is_drained: node.is_vacated(),
+            reboot: request.checks_reboot.then(|| check_reboot(state, node)),
             removal: None,
             must_stay_worker: request.checks_promotion.then(|| must_stay_worker(state, node)),
             slots: slots.into_iter().map(to_message).collect(),
@@ -54,6 +58,29 @@ fn report(ctx: &ManagerContext, request: &v1::GetDrainRequest) -> Result<v1::Get
 fn check_removal(state: &State, node: &str) -> Result<v1::RemovalCheck, Status> {
     let node = state.resolve_node(node, Purpose::Change).map_err(|e| refusal(&e))?;
     Ok(v1::RemovalCheck { losses: Vec::from_iter(removal_losses(state, node, now_ms(), &mut random::bytes)) })
+}
+
+fn check_reboot(state: &State, node: &Node) -> v1::RebootCheck {
+    let tasks = reboot_tasks(state, node).into_iter().map(reboot_task).collect();
+    v1::RebootCheck { tasks, awaited: work_before_reboot(state) }
+}
+
+fn reboot_task(task: RebootTask) -> v1::RebootTask {
+    let fate = match task.fate {
+        RebootFate::Stays => v1::RebootFate::Stays,
+        RebootFate::Moves => v1::RebootFate::Moves,
+        RebootFate::IsCovered => v1::RebootFate::IsCovered,
+        RebootFate::Ends => v1::RebootFate::Ends,
+    };
+    v1::RebootTask {
+        service: task.service.to_string(),
+        service_name: task.service_name.to_string(),
+        slot: task.slot,
+        fate: fate.into(),
+        reason: task.reason.to_owned(),
+        stop_rank: task.stop_rank,
+        is_running: task.is_running,
+    }
 }
 
 fn to_message(slot: DrainSlot) -> v1::DrainSlot {

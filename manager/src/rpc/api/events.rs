@@ -33,9 +33,8 @@ pub fn watch(
     let (out, stream) = mpsc::channel(MESSAGES_IN_FLIGHT);
     let (permit, request) = permit.split();
     if request.with_history || request.since_ms > 0 {
-        let (history, history_start) = (history.since(request.since_ms), Some(history.start(now_ms())));
         // The channel is empty, so this cannot fail.
-        let _ = out.try_send(Ok(WatchEventsResponse { event: None, history, history_start }));
+        let _ = out.try_send(Ok(history.as_response(request.since_ms, now_ms())));
     }
     let findings = ctx.health.watch();
     let task =

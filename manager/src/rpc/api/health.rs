@@ -19,7 +19,7 @@ use swarm_health::tunnels::{encryption_note, failed_switch_note};
 use swarm_health::{
     ATTEMPT_PAUSE_MS, AfterSilence, CHECKS_MS, ClusterFinding, Finding, JOB_FAILED, NodeRef, NotExamined,
     PRESENCE_MS, SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED, Unanswered, accept_report,
-    captured_apart_note, no_engine_note, unprotected_note,
+    captured_apart_note, no_engine_note, reboot_note, unprotected_note,
 };
 use swarm_model::{Node, NodeId, Purpose};
 use swarm_os::now_ms;
@@ -73,7 +73,7 @@ pub async fn examine(
     probe.logins = rejected_logins(ctx);
     let unchecked_logins = login_note.as_ref().map(|_| "a registry login".to_owned());
     let unchecked = probe.unchecked().into_iter().chain(unchecked_logins).collect();
-    let Results { reports, not_possible, kept_volumes, .. } = results;
+    let Results { reports, not_possible, kept_volumes, unrebooted, .. } = results;
     let examined = u32::try_from(reports.keys().filter(|node| is_wanted(node)).count()).unwrap_or(u32::MAX);
     let mut notes: Vec<String> = login_note.into_iter().collect();
     notes.extend(ctx.replica.read(|state| no_engine_note(state.nodes())));
@@ -85,6 +85,7 @@ pub async fn examine(
     notes.extend(ctx.replica.read(|state| unprotected_note(&unprotected_volumes(state))));
     notes.extend(captured_apart_note(ctx.replica.read(stacks_captured_apart).iter().map(AsRef::as_ref)));
     notes.extend(ctx.replica.read(restore_notes));
+    notes.extend(reboot_note(unrebooted.iter().map(String::as_str)));
     if wanted.is_empty() {
         notes.extend(ctx.replica.read(|state| host_loss_notes(state, probe.sites.as_ref(), now_ms())));
     }
@@ -166,6 +167,8 @@ fn partners(wanted: &BTreeSet<NodeId>, known: &[ClusterFinding]) -> BTreeSet<Nod
 struct Results {
     reports: BTreeMap<NodeId, Vec<Finding>>,
     kept_volumes: BTreeMap<NodeId, Vec<v1::KeptVolume>>,
+    /// The hosts on which an update waits for a reboot.
+    unrebooted: BTreeSet<String>,
     silent: BTreeSet<NodeId>,
     /// Nodes that counted as dead when they were asked.
     presumed_dead: Vec<NodeRef>,
@@ -194,6 +197,7 @@ impl Results {
             match examined {
                 Examined::Done(mut findings) => {
                     self.kept_volumes.insert(node.id, std::mem::take(&mut findings.kept_volumes));
+                    self.unrebooted.extend(findings.needs_reboot.then(|| node.hostname.clone()));
                     self.reports.insert(node.id, accept_report(&node, findings.readable()));
                 }
                 Examined::Dead => self.presumed_dead.push(node),

@@ -22,6 +22,7 @@ mod lock;
 pub mod logins;
 mod network;
 pub(crate) mod node;
+mod notifications;
 mod page;
 mod policy;
 mod policy_counts;

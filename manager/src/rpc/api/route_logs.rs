@@ -104,6 +104,7 @@ struct MergedLogs {
     entries: Vec<v1::RouteLogEntry>,
     /// Each with the hostnames of its nodes.
     omissions: BTreeMap<Omission, Vec<String>>,
+    complete_since_ns: u64,
 }
 
 impl MergedLogs {
@@ -112,6 +113,7 @@ impl MergedLogs {
             self.omissions.entry(omission).or_default().push(hostname.to_owned());
         }
         let Ok(log) = log else { return };
+        self.complete_since_ns = self.complete_since_ns.max(log.complete_since_ns);
         self.cursors.insert(node.to_owned(), log.cursor.unwrap_or_default());
         for request in log.requests {
             let edge_hostname = hostname.to_owned();
@@ -135,13 +137,13 @@ impl MergedLogs {
     }
 
     fn into_response(self) -> v1::ReadRouteLogsResponse {
-        let Self { filter, cursors, mut entries, omissions } = self;
+        let Self { filter, cursors, mut entries, omissions, complete_since_ns } = self;
         entries.sort_by_key(|entry| entry.request.as_ref().map(|request| request.ended_ns));
         if let Some(tail) = filter.tail {
             entries.drain(..entries.len().saturating_sub(tail as usize));
         }
         let warnings = omissions.iter().map(|(omission, hostnames)| warning(*omission, hostnames)).collect();
-        v1::ReadRouteLogsResponse { entries, cursors, warnings }
+        v1::ReadRouteLogsResponse { entries, cursors, warnings, complete_since_ns }
     }
 }
 

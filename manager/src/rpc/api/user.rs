@@ -1,5 +1,5 @@
-//! Creates, renews, lists and removes users. A user is a record and a certificate; the certificate is worthless once the
-//! record is gone.
+//! Creates, renews, changes, lists and removes users. A user is a record and a certificate; the certificate is worthless once
+//! the record is gone.
 
 use crate::access::Authorized;
 use crate::audit::AuditObject;
@@ -12,7 +12,7 @@ use swarm_identity::{UserSubject, Validity, random};
 use swarm_model::{Cluster, Grants, User, UserId, UserRole};
 use swarm_os::now_ms;
 use swarm_proto::{enum_field, v1};
-use swarm_state::{Command, CreateUser, Refusal, Reply, State};
+use swarm_state::{Command, CreateUser, Refusal, Reply, State, UpdateGrants};
 use tonic::Status;
 
 pub async fn create(
@@ -58,6 +58,25 @@ pub async fn renew(
     }
 }
 
+pub async fn update(
+    ctx: &ManagerContext,
+    permit: Authorized<v1::UpdateUserRequest>,
+    object: &AuditObject,
+) -> Result<v1::UpdateUserResponse, Status> {
+    let params = permit.request();
+    let request = request_id(&params.request_id)?;
+    let (user, name) = resolve(ctx, &params.reference)?;
+    object.set(&name, user.as_str());
+    let added = Grants::try_from(params.added.clone().unwrap_or_default())?;
+    let revoked = Grants::try_from(params.revoked.clone().unwrap_or_default())?;
+    ctx.replica.read(|state| check_networks(state, &added)).map_err(|e| refusal(&e))?;
+    let command = permit.map(|_| Command::UpdateGrants(Box::new(UpdateGrants { user, added, revoked })));
+    match ctx.proposer.propose(command, request).await?.reply {
+        Reply::User(user) => Ok(v1::UpdateUserResponse { user: Some(v1::User::at(&user, now_ms())) }),
+        other => Err(unexpected(&other)),
+    }
+}
+
 fn expiry_time(requested_ms: u64, cluster: &Cluster) -> Result<u64, Status> {
     let expiry_ms = match requested_ms {
         0 => cluster.settings.cert_expiry_ms,
@@ -90,7 +109,7 @@ fn read_grants(params: &v1::CreateUserRequest) -> Result<Option<Grants>, Status>
     }
 }
 
-/// Catches a mistyped name now, because grants cannot be changed later.
+/// Catches a mistyped name.
 fn check_networks(state: &State, grants: &Grants) -> Result<(), Refusal> {
     grants.networks.iter().try_for_each(|name| match state.network_named(name) {
         None => Err(Refusal::NetworkNotFound(name.to_string())),

@@ -14,6 +14,7 @@ mod takeover;
 
 use crate::access::{ApiListener, Authorized, Method};
 use crate::peers::epochs;
+use crate::rpc::node_requests::{AskFailed, ask};
 use crate::rpc::{Admitted, ManagerContext, Records, calling_node};
 use futures::StreamExt;
 use futures::stream::Map;
@@ -24,11 +25,12 @@ use session_limiter::SessionLimiter;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use swarm_health::PRESENCE_MS;
 use swarm_identity::random;
-use swarm_model::SessionId;
-use swarm_proto::v1;
+use swarm_model::{NodeId, SessionId};
 use swarm_proto::v1::dispatcher_server::Dispatcher;
 use swarm_proto::v1::worker_message::Message;
+use swarm_proto::{ErrorReason, v1};
 use swarm_state::{Command, MAX_RELEASES_PER_COMMAND};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -149,7 +151,7 @@ async fn register(
     if let Some(reason) = registration.epoch_conflict(&epochs::lineage(&ctx.peers)) {
         return Err(Status::failed_precondition(reason));
     }
-    refuse_copy(ctx, registration)?;
+    refuse_copy(ctx, registration).await?;
     takeover::ask_for_endpoints(ctx, registration)?;
     let known = ctx.replica.read(|state| {
         let record = state.node(&node)?;
@@ -174,7 +176,7 @@ fn check_claim(ctx: &ManagerContext, registration: &Registration) -> Result<(), 
 
 /// Rejects a node that runs on a copy of another node's files. Otherwise the two would end each other's sessions
 /// forever.
-fn refuse_copy(ctx: &ManagerContext, registration: &Registration) -> Result<(), Status> {
+async fn refuse_copy(ctx: &ManagerContext, registration: &Registration) -> Result<(), Status> {
     let here =
         ThisManager { id: ctx.me().node, has_open_session: ctx.replica.sessions().holds(registration.node) };
     let copy = ctx.replica.read(|state| {
@@ -182,14 +184,24 @@ fn refuse_copy(ctx: &ManagerContext, registration: &Registration) -> Result<(), 
         let is_copy = registration.is_copy(record, state.session(&registration.node), here);
         is_copy.then_some(record.addr)
     });
-    match copy {
-        None => Ok(()),
-        Some(addr) => Err(Status::already_exists(format!(
-            "node {} is already connected from {addr}. Unless that was this host a moment ago, one of the two hosts runs on a copy \
-             of the other's files; run `swarmctl leave --force` on the copy before it joins as a new node",
-            registration.node
-        ))),
+    let Some(addr) = copy else { return Ok(()) };
+    let node = registration.node;
+    // A manager answers for its own host without a session, so that proves nothing.
+    if registration.from != addr && node != here.id && responds(ctx, node).await {
+        let message =
+            format!("node {node} is already connected from {addr}, so this host runs on a copy of its files");
+        return Err(ErrorReason::Copy.attach(Status::already_exists(message)));
     }
+    Err(Status::already_exists(format!(
+        "node {node} is already connected from {addr}. Unless that was this host a moment ago, one of the two hosts runs on a copy \
+         of the other's files; run `swarmctl leave --force` on the copy before it joins as a new node"
+    )))
+}
+
+/// Every node rejects the empty request at once.
+async fn responds(ctx: &ManagerContext, node: NodeId) -> bool {
+    let empty = v1::Question { number: 0, deadline_ms: PRESENCE_MS, kind: None };
+    matches!(ask(ctx, node, empty).await, Ok(_) | Err(AskFailed::Refused(_)))
 }
 
 /// Warns if another node has the same data-path address. That is not rejected, because the record of the other node may

@@ -57,6 +57,17 @@ pub(super) fn facts(
             releases: unhealthy_releases(state, now_ms),
             backups: backup_facts(state, now_ms),
             is_scheduling_paused: state.is_scheduling_paused(),
+            webhook_failure: state
+                .notifications()
+                .webhook
+                .as_ref()
+                .and_then(|webhook| webhook.failure.clone()),
+            monitor_failure: state
+                .notifications()
+                .monitor
+                .as_ref()
+                .and_then(|monitor| monitor.failure.clone()),
+            reboots: state.nodes().filter_map(announced_reboot).collect(),
             managers,
         }
     });
@@ -83,6 +94,11 @@ fn full_network(state: &State, name: &DnsName) -> Option<(String, String)> {
     let network = state.network_named(name).filter(|network| state.is_full(network))?;
     let subnets: Vec<String> = network.subnets.iter().map(|subnet| subnet.cidr.to_string()).collect();
     Some((network.name().to_string(), subnets.join(" and ")))
+}
+
+fn announced_reboot(node: &Node) -> Option<(NodeRef, u64)> {
+    let announced_ms = node.reboot_announced_ms?;
+    Some((NodeRef { id: node.id, hostname: node.hostname.clone() }, announced_ms))
 }
 
 fn awaits_vote(node: &Node) -> bool {

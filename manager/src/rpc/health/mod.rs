@@ -20,6 +20,7 @@ pub use probes::{Probe, Probes, probe_cluster};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use swarm_health::sites::with_headlines;
 use swarm_health::{
     Answers, ClusterCheck, ClusterFinding, ClusterReport, Finding, LastingFindings, LoginChecks, PASSING_MS,
     lead_with_bad_releases, merge, sort_findings,
@@ -40,6 +41,8 @@ pub type FindingList = Arc<Vec<ClusterFinding>>;
 pub struct ClusterHealth {
     check: Mutex<ClusterCheck>,
     findings: watch::Sender<FindingList>,
+    /// [`Self::findings`] without the headlines about sites.
+    causes: Mutex<FindingList>,
     /// The nodes that are dead according to [`Self::findings`].
     dead: Mutex<BTreeSet<NodeId>>,
     /// The part of the list that needs no probe. It may explain what a probe finds.
@@ -55,6 +58,10 @@ impl ClusterHealth {
     /// Returns the findings of the whole cluster, the worst first, without asking any node.
     pub fn findings(&self) -> FindingList {
         self.findings.borrow().clone()
+    }
+
+    pub fn causes(&self) -> FindingList {
+        self.causes.lock().clone()
     }
 
     /// True if a finding says that this node is dead.
@@ -103,6 +110,11 @@ impl ClusterHealth {
         let probed = self.probes.record(probe, &others);
         findings.extend(probed);
         self.add_passing(ctx, findings, 0);
+        *findings = self.with_headlines(ctx, findings);
+    }
+
+    fn with_headlines(&self, ctx: &ManagerContext, findings: &[ClusterFinding]) -> Vec<ClusterFinding> {
+        with_headlines(findings, &ctx.replica.read(|state| self.probes.sites(state)))
     }
 
     fn add_passing(&self, ctx: &ManagerContext, findings: &mut Vec<ClusterFinding>, delay_ms: u64) {
@@ -119,11 +131,13 @@ impl ClusterHealth {
 
     /// Rebuilds the list from the reports that nodes have sent on their own. Queries no node.
     fn refresh(&self, ctx: &ManagerContext) {
-        let (mut findings, dead) = self.examined(ctx, BTreeMap::new(), BTreeSet::new(), |_| true);
-        self.unprobed.lock().clone_from(&findings);
-        findings.extend(self.probes.findings());
-        self.add_passing(ctx, &mut findings, PASSING_MS);
-        self.firewalls.apply(&mut findings);
+        let (mut causes, dead) = self.examined(ctx, BTreeMap::new(), BTreeSet::new(), |_| true);
+        self.unprobed.lock().clone_from(&causes);
+        causes.extend(self.probes.findings());
+        self.add_passing(ctx, &mut causes, PASSING_MS);
+        self.firewalls.apply(&mut causes);
+        let findings = self.with_headlines(ctx, &causes);
+        *self.causes.lock() = Arc::new(causes);
         *self.dead.lock() = dead;
         self.findings.send_if_modified(|shown| {
             let changed = **shown != findings;

@@ -7,12 +7,14 @@ use crate::rpc::api::logins::rejected_logins;
 use crate::rpc::image_copies::check_images;
 use crate::rpc::sites::{facts_for_doctor, routine_facts, unchecked_routes};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use swarm_health::sites::{NameChecks, SiteFacts, SiteHealth, SiteState, unchecked_sites};
 use swarm_health::{ClusterFinding, Finding, LastingFindings};
+use swarm_model::ServiceId;
 use swarm_os::now_ms;
+use swarm_planner::is_down;
 use swarm_state::State;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -20,6 +22,8 @@ use tokio_util::sync::CancellationToken;
 const INTERVAL: Duration = Duration::from_secs(15);
 /// The pause after a probe that has found something new, which the next one has to confirm.
 const RECHECK: Duration = Duration::from_secs(4);
+/// A site that has gone down is checked that often for this long, so that a short outage raises no alarm.
+const FRESH_OUTAGE: Duration = Duration::from_secs(60);
 /// How often the routes are compared with those of the last probe.
 const TICK: Duration = Duration::from_secs(2);
 /// Every edge node costs a request, so a large cluster is probed less often.
@@ -29,6 +33,7 @@ const PAUSE_PER_EDGE_NODE: Duration = Duration::from_millis(50);
 pub struct Probe {
     began: Instant,
     is_for_doctor: bool,
+    down_services: BTreeSet<ServiceId>,
     /// `None` without routes.
     pub sites: Option<SiteFacts>,
     images: Vec<Finding>,
@@ -40,16 +45,18 @@ impl Probe {
     /// The caller adds `logins` once it has tried them.
     pub async fn for_doctor(ctx: &ManagerContext) -> Self {
         let began = Instant::now();
+        let down_services = ctx.replica.read(down_services);
         let (sites, images) =
             tokio::join!(facts_for_doctor(ctx, &ctx.health.probes.names), check_images(ctx));
-        Self { began, is_for_doctor: true, sites, images, logins: None }
+        Self { began, is_for_doctor: true, down_services, sites, images, logins: None }
     }
 
     /// It tries no login, because a registry may lock an account after failed attempts.
     async fn routine(ctx: &ManagerContext) -> Self {
         let began = Instant::now();
+        let down_services = ctx.replica.read(down_services);
         let (sites, images) = tokio::join!(routine_facts(ctx, &ctx.health.probes.names), check_images(ctx));
-        Self { began, is_for_doctor: false, sites, images, logins: rejected_logins(ctx) }
+        Self { began, is_for_doctor: false, down_services, sites, images, logins: rejected_logins(ctx) }
     }
 
     /// Names the parts that could not be checked.
@@ -75,6 +82,8 @@ struct LastProbe {
     has_logins: bool,
     /// A site has just changed its state, or is about to.
     is_changing: bool,
+    down_services: BTreeSet<ServiceId>,
+    last_outage: Option<Instant>,
 }
 
 impl Probes {
@@ -120,8 +129,10 @@ impl Probes {
         let routes = unchecked_routes(state);
         let has_other_routes =
             routes.len() != last.sites.len() || routes.iter().any(|site| last.result_of(site).is_none());
-        let pause = if last.is_changing || last.findings.has_pending() { RECHECK } else { INTERVAL };
-        has_other_routes || waited >= pause
+        let has_fresh_outage = last.last_outage.is_some_and(|began| began.elapsed() < FRESH_OUTAGE);
+        let is_unsettled = last.is_changing || has_fresh_outage || last.findings.has_pending();
+        let pause = if is_unsettled { RECHECK } else { INTERVAL };
+        has_other_routes || waited >= pause || down_services(state) != last.down_services
     }
 }
 
@@ -136,7 +147,10 @@ impl LastProbe {
             site.state != SiteState::Starting
                 && self.result_of(site).is_some_and(|known| known.state == site.state)
         };
+        let has_new_outage = sites.iter().any(|site| site.state == SiteState::Down && !is_settled(site));
         self.is_changing = !sites.iter().all(is_settled);
+        self.last_outage = has_new_outage.then_some(probe.began).or(self.last_outage);
+        self.down_services = probe.down_services;
         self.sites = sites.into_iter().map(|site| (site.url.clone(), site)).collect();
         let unchecked_parts = probe.sites.as_ref().map(SiteFacts::unchecked_parts).unwrap_or_default();
         self.is_changing |= unchecked_parts != self.unchecked_parts;
@@ -151,6 +165,16 @@ impl LastProbe {
         let delay_ms = |finding: &Finding| if probe.is_for_doctor { 0 } else { patience.delay_ms(finding) };
         self.findings.update(found, now_ms(), delay_ms);
     }
+}
+
+/// Only those with routes.
+fn down_services(state: &State) -> BTreeSet<ServiceId> {
+    let now_ms = now_ms();
+    state
+        .routed_services()
+        .filter(|service| is_down(state, service, now_ms))
+        .map(|service| service.id)
+        .collect()
 }
 
 /// Repeats the routine probe until stopped.

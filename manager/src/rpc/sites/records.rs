@@ -145,7 +145,18 @@ fn routed_service(state: &State, service: &Service, now_ms: u64) -> RoutedServic
         starting: state.tasks_of(&service.id).filter_map(|task| starting_task(state, task, now_ms)).collect(),
         has_clear_text_hop: state.network_with_clear_text_hop(spec).is_some(),
         has_confirmed_logins: service.stack.as_deref().is_some_and(|stack| state.has_confirmed_logins(stack)),
+        backend_age_ms: last_backend_start(state, service)
+            .map(|started_ms| now_ms.saturating_sub(started_ms)),
     }
+}
+
+/// A backend that keeps failing explains the errors of its site, and must not hide them.
+fn last_backend_start(state: &State, site: &Service) -> Option<u64> {
+    let latest = state.history(site.stack.as_deref()?)?.releases.last()?;
+    let others = latest.services.values().filter_map(|released| state.service(&released.id));
+    let backends = others.filter(|other| state.has_listened(other) && state.may_site_call(site, other));
+    let tasks = backends.flat_map(|backend| state.tasks_of(&backend.id));
+    tasks.filter(|task| task.is_running() && task.status.failures <= 1).map(|task| task.status.since_ms).max()
 }
 
 fn is_new(state: &State, service: &Service, now_ms: u64) -> bool {

@@ -103,7 +103,9 @@ fn check(
     operation: &Operation,
     target: Option<&Target>,
 ) -> Result<(), Status> {
-    let caller_role = authorize(permit.caller().clone(), permit.method(), (), state)?.caller_role();
+    // The grants of a deployer may have changed since the stream was opened.
+    let permit = authorize(permit.caller().clone(), permit.method(), (), state)?;
+    let caller_role = permit.caller_role();
     if !permits_stream(operation, caller_role) {
         return Err(Denied::QuestionNotPermitted { caller_role }.into());
     }

@@ -16,6 +16,7 @@ use std::time::Duration;
 use swarm_tests::backups::{Repository, S3_ACCESS_KEY, S3_SECRET_KEY};
 use swarm_tests::docker::Engine;
 use swarm_tests::pebble::Pebble;
+use swarm_tests::webhook::Webhook;
 use swarm_tests::{Setup, World, scenario};
 
 const TUTORIAL: &str = "docs/getting-started/tutorial.md";
@@ -36,14 +37,16 @@ mod alone {
             internet::publish(w, &engine, servers, &internet::POSTGRES)?;
             let pebble = Pebble::start(w, CERTIFICATE_LIFETIME)?;
             servers.iter().try_for_each(|server| internet::replace_public_ca(server, &pebble))?;
+            let webhook = Webhook::start(w)?;
             let mut reader = Reader::new(w, laptop)?;
             reader.root_certificate = pebble.root();
             reader.substitutions.extend([
                 ("s3:s3.example.com/shop-backups", Repository::s3(w)?.location),
+                ("WEBHOOK_URL", webhook.url.clone()),
                 ("YOUR_KEY_ID", S3_ACCESS_KEY.into()),
                 ("YOUR_SECRET_KEY", S3_SECRET_KEY.into()),
             ]);
-            follow(TUTORIAL, reader, |action| act(w, &pebble, action))
+            follow(TUTORIAL, reader, |action| act(w, &pebble, &webhook, action))
         });
     }
 
@@ -84,10 +87,13 @@ fn follow(path: &str, mut reader: Reader, act: impl Fn(&str) -> Result<()>) -> R
     reader.finish()
 }
 
-fn act(w: &World, pebble: &Pebble, action: &str) -> Result<()> {
+fn act(w: &World, pebble: &Pebble, webhook: &Webhook, action: &str) -> Result<()> {
     match action.split(' ').collect::<Vec<_>>().as_slice() {
         ["dns", name, addresses @ ..] => pebble.set_addresses(name, addresses),
         ["disconnect", host] => w.host(host.trim_start_matches("host").parse()?).disconnect(),
+        ["told", words @ ..] => {
+            webhook.await_message(&words.join(" ")).map(|post| eprintln!("{}", post.message))
+        }
         _ => bail!("unknown action {action:?}"),
     }
 }

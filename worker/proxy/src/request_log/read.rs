@@ -37,6 +37,9 @@ pub struct LogPage {
     pub requests: Vec<LoggedRequest>,
     /// Requests exceeded the limit, or left the log before a follower read them.
     pub has_gap: bool,
+    /// Earlier requests may be missing. 0 from an older proxy.
+    #[serde(default)]
+    pub complete_since_ns: u64,
 }
 
 /// The method, host and path are escaped.
@@ -104,11 +107,12 @@ impl LogReader {
             until: now,
             records: Vec::new(),
             has_gap: false,
+            complete_since: self.started,
         };
         for log in logs {
             selection.add(&log.0.lock());
         }
-        let Selection { mut records, has_gap, .. } = selection;
+        let Selection { mut records, has_gap, complete_since, .. } = selection;
         let ended_ns = |record: &Record| now_ns.saturating_sub(nanoseconds(now - record.ended));
         records.retain(|record| ended_ns(record) >= query.since_ns);
         if let Some(host) = &query.host {
@@ -121,6 +125,7 @@ impl LogReader {
             position: nanoseconds(now - self.started),
             requests: records.iter().map(|record| describe(record, ended_ns(record))).collect(),
             has_gap: has_gap || is_over_limit,
+            complete_since_ns: now_ns.saturating_sub(nanoseconds(now - complete_since)),
         }
     }
 
@@ -140,6 +145,7 @@ struct Selection<'q> {
     until: Instant,
     records: Vec<Record>,
     has_gap: bool,
+    complete_since: Instant,
 }
 
 impl Selection<'_> {
@@ -149,10 +155,12 @@ impl Selection<'_> {
         if log.route.is_some() && !query.includes_route(log) {
             return;
         }
-        let is_followed =
-            from.is_some() && query.includes_route(log) && query.includes_service(log.ownership.service);
+        let is_selected = query.includes_route(log) && query.includes_service(log.ownership.service);
         for ring in std::iter::once(&log.failed).chain((!query.only_failed).then_some(&log.others)) {
-            self.has_gap |= is_followed && ring.last_dropped >= from;
+            if let Some(dropped) = ring.last_dropped.filter(|_| is_selected) {
+                self.has_gap |= from.is_some_and(|from| dropped >= from);
+                self.complete_since = self.complete_since.max(dropped);
+            }
             let unread =
                 ring.records.range(ring.records.partition_point(|record| Some(record.ended) < from)..);
             let selected =

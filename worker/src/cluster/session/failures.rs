@@ -16,6 +16,8 @@ pub(crate) enum Severity {
     Refused,
     /// A manager with up-to-date records has said that this node is not a member.
     Removed,
+    /// A manager has just reached another host as this node.
+    Copy,
 }
 
 /// Why a session has ended or could not begin. `reason` is a message for the user.
@@ -80,6 +82,7 @@ pub fn failure_of(status: &tonic::Status) -> SessionFailure {
     let severity = match status.code() {
         _ if std::error::Error::source(status).is_some() => Severity::Unreachable,
         _ if ErrorReason::of(status) == Some(ErrorReason::NotAMember) => Severity::Removed,
+        _ if ErrorReason::of(status) == Some(ErrorReason::Copy) => Severity::Copy,
         Unavailable | DeadlineExceeded | Aborted | Cancelled | Unknown | ResourceExhausted => {
             Severity::NotNow
         }

@@ -24,6 +24,10 @@ pub(crate) async fn follow(
     let mut assigned_at_level = 0;
     let mut interruptions = Interruptions::new(&managers, &registration, assignments.watch_expected());
     loop {
+        if let Some(message) = registration.departure.copy_message() {
+            registration.announced.is_over.cancel();
+            return managers.set_no_session(message);
+        }
         interruptions.own.mark_unchanged();
         let addr = attempts.next(&managers.candidates());
         let is_other_manager = *interruptions.own.borrow() != addr;
@@ -51,8 +55,10 @@ pub(crate) async fn follow(
             return managers.set_no_session("the worker is stopping".into());
         }
         tracing::info!("no session: {}", why.reason);
-        if why.severity == Severity::Removed {
-            registration.departure.note_removed();
+        match why.severity {
+            Severity::Removed => registration.departure.note_removed(),
+            Severity::Copy => registration.departure.note_copy(&why.reason),
+            Severity::Unreachable | Severity::NotNow | Severity::Refused => {}
         }
         match &addr {
             Some(addr) => managers.note_failure(addr, why),

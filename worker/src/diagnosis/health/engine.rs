@@ -4,11 +4,14 @@
 use super::engine_egress::EgressCheck;
 use super::{CONFIRM, CONFIRM_NOW, INTERVAL, task_resolvers};
 use crate::context::WorkerContext;
+use crate::context::engine_setup::EngineSetup;
 use crate::context::health_board::Due;
 use ipnet::IpNet;
+use std::net::IpAddr;
 use std::sync::Arc;
 use swarm_health::engine_network::AddressPlan;
 use swarm_health::{Area, Confirmation, Finding};
+use swarm_kernel::{RouteTo, outgoing};
 
 /// Runs until the worker stops.
 pub(crate) async fn check_engine(host: Arc<WorkerContext>) {
@@ -56,6 +59,7 @@ fn overlaps(host: &WorkerContext) -> Vec<Finding> {
     let gateway = host.kernel.facts.facts.borrow().gateway_cidr.filter(|_| is_gateway_used);
     let engine_pools = setup.address_pools();
     let plan = AddressPlan {
+        hidden_nodes: &hidden_nodes(host, &setup),
         engine_pools: &engine_pools,
         engine_networks: &setup.own_networks,
         cluster_pools: &cluster_pools,
@@ -63,4 +67,17 @@ fn overlaps(host: &WorkerContext) -> Vec<Finding> {
         gateway: gateway.map(|subnet| IpNet::V4(subnet.trunc())),
     };
     plan.findings(&host.health.node)
+}
+
+/// A more specific route may lead to a node although a bridge covers its address.
+fn hidden_nodes(host: &WorkerContext, setup: &EngineSetup) -> Vec<IpAddr> {
+    let Some(gateway) = &setup.gateway else { return Vec::new() };
+    let is_bridge = |name: &String| *name == gateway.bridge || gateway.other_bridges.contains(name);
+    let is_covered = |ip: &IpAddr| {
+        setup.own_networks.iter().flat_map(|local| &local.subnets).any(|subnet| subnet.contains(ip))
+    };
+    let is_hidden =
+        |ip: &IpAddr| matches!(outgoing(*ip), Ok(RouteTo::Leads(route)) if is_bridge(&route.interface));
+    let nodes = host.cluster.assignments.read(|assigned| assigned.node_addresses());
+    nodes.into_iter().filter(is_covered).filter(is_hidden).collect()
 }

@@ -3,14 +3,16 @@
 use crate::context::WorkerContext;
 use crate::store::Contents;
 use ipnet::{IpNet, Ipv4Net};
+use swarm_model::gateway_subnet::node_neighborhoods;
 use swarm_overlay::gateway::assign;
 
-/// Reports the subnets of all networks on this host to [`FactsWatch`](swarm_kernel::FactsWatch), which keeps the gateway's subnet apart
-/// from them. Stores the gateway's subnet when it has changed.
+/// Reports the subnets of all networks on this host, and the ranges of the nodes, to
+/// [`FactsWatch`](swarm_kernel::FactsWatch), which keeps the gateway's subnet apart from them. Stores the gateway's subnet when it has changed.
 pub(crate) fn keep_gateway_clear(host: &WorkerContext) {
     let of_cluster = host.cluster.assignments.read(|assigned| {
         let subnets = assigned.networks.values().flat_map(|network| &network.subnets);
-        subnets.map(|subnet| subnet.cidr).collect::<Vec<IpNet>>()
+        let around_nodes = node_neighborhoods(&assigned.node_addresses());
+        subnets.map(|subnet| subnet.cidr).chain(around_nodes).collect::<Vec<IpNet>>()
     });
     let (own, stored) = host.sandboxes.store.read(|contents| {
         let subnets = contents.networks.values().flat_map(|network| &network.subnets);

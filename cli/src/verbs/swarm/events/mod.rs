@@ -1,16 +1,19 @@
 //! `events`: shows events of the cluster as they happen, and on request the recent ones before them.
 
 mod period;
+mod position;
 
 use crate::args::events::EventsArgs;
 use crate::args::output::{Format, OneOutput};
-use crate::client::{Client, Target, call};
-use crate::error::CliError;
+use crate::client::{Client, OUTAGE_TIMEOUT, Target, call};
+use crate::error::{CliError, exit};
 use crate::render::Printer;
 use crate::render::event::EventObject;
 use crate::stdio::{print_unless_closed, say};
 use crate::verbs::filter;
+use crate::verbs::poller::Poller;
 use period::Period;
+use position::Position;
 use std::error::Error;
 use std::time::Duration;
 use swarm_os::now_ns;
@@ -19,6 +22,7 @@ use tonic::{Status, Streaming};
 
 /// A manager sends its history at once. The oldest releases send nothing until an event happens.
 const HISTORY_DEADLINE: Duration = Duration::from_secs(15);
+const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 
 type EventStream = Streaming<v1::WatchEventsResponse>;
 
@@ -32,20 +36,21 @@ pub async fn run(target: &Target, args: EventsArgs) -> Result<(), CliError> {
     let client = Client::connect(target).await?;
     let filters = with_names(&client, args.filters).await?;
     let mut stream = call(client.control().watch_events(period.request())).await?;
-    let output = EventOutput { printer, filters };
+    let mut follower = Follower { client, period, output: EventOutput { printer, filters }, position: None };
     if period.includes_past() {
         let (history, start) = read_history(&mut stream).await?;
-        period.warnings(start, &output.filters).iter().for_each(|warning| say(warning));
+        period.warnings(start, &follower.output.filters).iter().for_each(|warning| say(warning));
+        follower.skip(&history);
         for event in history.into_iter().filter(|event| !period.is_over_at(event.at_ms)) {
-            if !output.print(event)? {
+            if !follower.output.print(event)? {
                 return Ok(());
             }
         }
     }
     match period.remaining(now_ns()) {
-        None => follow(stream, period, &output).await,
+        None => follower.follow(stream).await,
         Some(Duration::ZERO) => Ok(()),
-        Some(rest) => tokio::time::timeout(rest, follow(stream, period, &output)).await.unwrap_or(Ok(())),
+        Some(rest) => tokio::time::timeout(rest, follower.follow(stream)).await.unwrap_or(Ok(())),
     }
 }
 
@@ -81,19 +86,81 @@ async fn read_history(
     Ok((response.history, start))
 }
 
-async fn follow(mut stream: EventStream, period: Period, output: &EventOutput) -> Result<(), CliError> {
-    while let Some(message) = stream.message().await.map_err(ended)? {
-        let Some(event) = message.event else {
-            say(
-                "warning: some events were dropped, because they arrived faster than they were read or the manager had to catch up",
-            );
-            continue;
-        };
-        if period.includes_new(event.at_ms) && !output.print(event)? {
-            return Ok(());
+struct Follower {
+    client: Client,
+    period: Period,
+    output: EventOutput,
+    /// `None` if the manager keeps no history, so that a new stream would have a gap.
+    position: Option<Position>,
+}
+
+impl Follower {
+    fn skip(&mut self, history: &[v1::ClusterEvent]) {
+        let position = self.position.get_or_insert(Position::at(self.period.request().since_ms));
+        for event in history {
+            position.pass(event);
         }
     }
-    Err(closed())
+
+    async fn follow(&mut self, mut stream: EventStream) -> Result<(), CliError> {
+        loop {
+            let Err(error) = self.print_stream(stream).await else { return Ok(()) };
+            let Some(position) = self.position.as_mut().filter(|_| error.exit_code() == exit::UNAVAILABLE)
+            else {
+                return Err(error);
+            };
+            position.resume();
+            let request = v1::WatchEventsRequest { with_history: true, since_ms: position.at_ms };
+            say(
+                "warning: lost the manager; events of endpoints, findings and leaders are missed until it is back",
+            );
+            stream = self.reconnect(request).await?;
+        }
+    }
+
+    async fn reconnect(&self, request: v1::WatchEventsRequest) -> Result<EventStream, CliError> {
+        let poller = Poller::every(RECONNECT_PAUSE);
+        loop {
+            poller.pause().await;
+            self.client.reconnect().await;
+            match call(self.client.control().watch_events(request)).await {
+                Err(error) if poller.may_retry(&error, OUTAGE_TIMEOUT) => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// Succeeds once the reader has closed the pipe.
+    async fn print_stream(&mut self, mut stream: EventStream) -> Result<(), CliError> {
+        while let Some(message) = stream.message().await.map_err(ended)? {
+            for event in self.events_of(message) {
+                let is_new = self.position.as_mut().is_none_or(|position| position.pass(&event));
+                if is_new && self.period.includes_new(event.at_ms) && !self.output.print(event)? {
+                    return Ok(());
+                }
+            }
+        }
+        Err(closed())
+    }
+
+    fn events_of(&mut self, message: v1::WatchEventsResponse) -> Vec<v1::ClusterEvent> {
+        const DROPPED: &str = "warning: some events were dropped, because they arrived faster than they were read or the manager had to catch up";
+        let Some(start) = message.history_start else {
+            if message.event.is_none() {
+                say(DROPPED);
+            }
+            return Vec::from_iter(message.event);
+        };
+        match &self.position {
+            None => {
+                self.skip(&message.history);
+                return Vec::new();
+            }
+            Some(position) if position.at_ms < start.objects_ms => say(DROPPED),
+            Some(_) => {}
+        }
+        message.history
+    }
 }
 
 fn closed() -> CliError {

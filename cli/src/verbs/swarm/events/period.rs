@@ -29,11 +29,9 @@ impl Period {
         self.since_ms.is_some() || self.until_ms.is_some()
     }
 
+    /// Even if the history is not shown, its end is where a later stream continues.
     pub fn request(self) -> v1::WatchEventsRequest {
-        v1::WatchEventsRequest {
-            with_history: self.includes_past(),
-            since_ms: self.since_ms.unwrap_or_default(),
-        }
+        v1::WatchEventsRequest { with_history: true, since_ms: self.since_ms.unwrap_or_default() }
     }
 
     pub fn is_over_at(self, at_ms: u64) -> bool {

@@ -63,6 +63,6 @@ fn read_ping(url: String) -> Result<Option<KeyText>, Status> {
     if url.is_empty() {
         return Ok(None);
     }
-    swarm_acme::check_ping_url(&url).map_err(Status::invalid_argument)?;
+    swarm_acme::check_outside_url(&url, "the backup ping").map_err(Status::invalid_argument)?;
     Ok(Some(KeyText(url)))
 }

@@ -1,0 +1,29 @@
+//! Reports hosts that need a reboot, and reboots that have not finished.
+
+use crate::commands::{reboot_host, reboot_hosts_if_needed};
+use crate::{Finding, NodeRef, Severity, name_some};
+use alloc::format;
+use alloc::string::String;
+use swarm_model::duration::approximate_ms;
+
+/// A reboot explains problems for this long after it was announced.
+pub const MAX_REBOOT_MS: u64 = 10 * 60_000;
+const MAX_NAMED: usize = 5;
+
+/// It is no finding, because the hosts work, and updates are frequent.
+pub fn reboot_note<'a>(hosts: impl Iterator<Item = &'a str>) -> Option<String> {
+    let hosts = name_some(hosts, MAX_NAMED);
+    (!hosts.is_empty())
+        .then(|| format!("updates on {hosts} wait for a reboot; run `{}`", reboot_hosts_if_needed()))
+}
+
+pub(crate) fn unfinished_reboot(node: &NodeRef, announced_ms: u64, now_ms: u64) -> Option<Finding> {
+    let host = &node.hostname;
+    (now_ms.saturating_sub(announced_ms) >= MAX_REBOOT_MS).then(|| Finding {
+        what: format!("A reboot of {host} has not finished within {}.", approximate_ms(MAX_REBOOT_MS)),
+        breaks: format!("{host} gets no new tasks."),
+        fix: format!("Finish it from the computer that began it: `{}`", reboot_host(host)),
+        since_ms: announced_ms,
+        ..Finding::on(node, "reboot-unfinished", Severity::Risk)
+    })
+}
