@@ -137,6 +137,11 @@ impl Request<'_> {
         self.member_on(host).and_then(|member| self.tasks.get(&member.id)).map_or(&[], Vec::as_slice)
     }
 
+    fn availability_before(&self, host: &Host) -> Option<Availability> {
+        let noted = host.notes.begun_reboot().map(|begun| begun.availability);
+        noted.or_else(|| Some(self.member_on(host)?.availability))
+    }
+
     fn is_unfinished(&self, host: &Host) -> bool {
         host.notes.reboot.as_ref().is_some_and(|note| {
             note.begun.is_some()
@@ -196,7 +201,7 @@ impl Request<'_> {
         }
         if host.has_rebooted() {
             plan.outline.add(name, "finish the checks of its reboot, and take its tasks back");
-        } else if !moving.is_empty() {
+        } else if !moving.is_empty() && self.availability_before(host) == Some(Availability::Active) {
             plan.outline.add(name, "take its tasks back");
         }
     }

@@ -14,6 +14,8 @@ use swarm_services::{LocalData, LocalFiles};
 
 /// Long enough for a server to reboot.
 const REBOOT_MS: u64 = 5 * 60_000;
+/// As long as `host reboot` waits for a host to stop and to boot.
+const ANNOUNCED_REBOOT_MS: u64 = 30 * 60_000;
 
 pub struct Wait {
     pub blocked: Blocked,
@@ -65,6 +67,15 @@ impl<'v> Patience<'v> {
         let may_run = node.status.state == NodeState::Down && task.status.has_running_container();
         let cluster_ms = view.state.cluster().map_or(0, |cluster| cluster.settings.reschedule_after_ms);
         let host = &node.hostname;
+        let announced_ms = node.reboot_announced_ms.filter(|_| data.is_some());
+        let reboot_left_ms =
+            announced_ms.map(|at_ms| ANNOUNCED_REBOOT_MS.saturating_sub(view.now_ms.abs_diff(at_ms)));
+        if reboot_left_ms > Some(0) {
+            return Some(Wait::new(
+                format!("waiting for {host}, which reboots with its files"),
+                reboot_left_ms,
+            ));
+        }
         let after_ms = match (own_wait_ms(view.service), data) {
             (_, None) if !may_run => return None,
             (Some(own_ms), _) => own_ms,

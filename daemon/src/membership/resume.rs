@@ -14,9 +14,8 @@ use swarm_model::Role;
 /// A file of the state directory is damaged or contradicts another one. The daemon then does not start.
 pub async fn resume(daemon: &Arc<Daemon>) -> anyhow::Result<()> {
     if let Some(member) = daemon.state.member()? {
-        if let Some(reason) = check_machine(&daemon.state, &member) {
-            daemon.state.copy_mark().set(&reason).context("cannot mark this host as a copy")?;
-        }
+        check_machine(&daemon.state, &member, &daemon.launcher.fatal)
+            .context("cannot mark this host as a copy")?;
         if member.role == Role::Manager && daemon.state.is_locked()? {
             daemon.set_phase(Phase::Locked(daemon.launcher.start_locked(member).await?));
         } else if daemon.state.copy_mark().message().is_some() {

@@ -16,6 +16,9 @@ pub async fn unlock(daemon: &Arc<Daemon>, request: pb::UnlockRequest) -> Result<
     let Phase::Locked(locked) = daemon.phase() else {
         return Err(Status::failed_precondition("this node is not locked"));
     };
+    if let Some(message) = daemon.state.copy_mark().message() {
+        return Err(Status::failed_precondition(message));
+    }
     daemon.state.unlock(key).map_err(|error| match error {
         UnlockError::WrongKey => Status::permission_denied(error.to_string()),
         UnlockError::NotLocked => Status::failed_precondition(error.to_string()),

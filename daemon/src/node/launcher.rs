@@ -8,7 +8,7 @@ use super::manager_server::{ManagerServer, to_status};
 use super::running::RunningNode;
 use crate::args::Config;
 use crate::host::CurrentNetwork;
-use crate::node::machine::check_machine;
+use crate::node::machine::note_machine;
 use crate::process::log::recent_lines;
 use crate::state_dir::StateDir;
 use crate::state_dir::node_json::Membership;
@@ -125,6 +125,7 @@ impl Launcher {
             self.state.log_kept_images();
         }
         let credentials = Credentials::new(identity)?;
+        let has_former_address = crate::host::has(member.data_path);
         let member = self.refresh_membership(member, &credentials).await?;
         let start = Start { member, credentials, data_path_port: Start::UNKNOWN_PORT };
         // A manager that still has a worker's certificate needs a new one first. The task in `upkeep/role` gets one and then starts
@@ -136,6 +137,9 @@ impl Launcher {
             None
         };
         let worker = self.start_worker(&start, server.as_ref()).await.map_err(to_error)?;
+        if !has_former_address {
+            worker.note_lost_address();
+        }
         if let Some(later) = followed(&self.state.old_raft())
             && worker.status().lineage.relation_to(&later) == LineageRelation::Later
         {
@@ -205,7 +209,7 @@ impl Launcher {
         let worker = self.start_worker(start, server).await?;
         match self.state.set_member(&start.member) {
             Ok(()) => {
-                check_machine(&self.state, &start.member);
+                note_machine(&self.state);
                 Ok(worker)
             }
             Err(error) => {

@@ -6,6 +6,7 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
 
 /// Why this node runs no tasks.
@@ -34,6 +35,15 @@ impl CopyMark {
         write_durably(&self.0, reason)
     }
 
+    /// Removes the mark if it has this reason.
+    pub fn withdraw(&self, reason: &str) -> io::Result<()> {
+        if self.has_reason(reason) { fs::remove_file(&self.0) } else { Ok(()) }
+    }
+
+    pub fn has_reason(&self, reason: &str) -> bool {
+        fs::read_to_string(&self.0).is_ok_and(|stored| stored == reason)
+    }
+
     /// The reason with the next steps. `None` if this host is no copy.
     pub fn message(&self) -> Option<String> {
         let reason = fs::read_to_string(&self.0).ok()?;
@@ -49,6 +59,8 @@ impl CopyMark {
 pub(crate) struct DepartureRecord {
     file: PathBuf,
     copy_mark: CopyMark,
+    /// The host has started without the address in its files. Otherwise it is the original, even if a copy has its session.
+    pub(crate) may_be_copy: AtomicBool,
     current: watch::Sender<Option<Departure>>,
 }
 
@@ -61,7 +73,7 @@ impl DepartureRecord {
             Err(e) if e.kind() == ErrorKind::NotFound => copy_mark.message().map(|_| Departure::Removed),
             Ok(_) | Err(_) => Some(Departure::Removed),
         };
-        Self { file, copy_mark, current: watch::Sender::new(current) }
+        Self { file, copy_mark, may_be_copy: AtomicBool::new(false), current: watch::Sender::new(current) }
     }
 
     pub(crate) fn get(&self) -> Option<Departure> {
@@ -94,7 +106,11 @@ impl DepartureRecord {
         });
     }
 
-    pub(crate) fn note_copy(&self, reason: &str) {
+    /// Call this when a manager has reached another host as this node.
+    pub(crate) fn note_twin(&self, reason: &str) {
+        if !self.may_be_copy.load(Ordering::Relaxed) {
+            return;
+        }
         tracing::warn!("{reason}; stopping its tasks");
         if let Err(e) = self.copy_mark.set(reason) {
             tracing::warn!("cannot mark this host as a copy: {e}");
@@ -108,6 +124,7 @@ impl DepartureRecord {
 
     /// Clears a removal, because a manager has sent an assignment. A backup from before the removal makes the node a member again.
     pub(crate) fn note_member(&self) {
+        self.may_be_copy.store(false, Ordering::Relaxed);
         self.current.send_if_modified(|current| {
             if *current != Some(Departure::Removed) {
                 return false;
@@ -149,6 +166,18 @@ mod tests {
         assert_eq!(restarted.get(), Some(Departure::Removed));
         restarted.note_member();
         assert_eq!((restarted.get(), load().get()), (None, None));
+    }
+
+    #[test]
+    fn twin_makes_only_the_host_without_the_nodes_address_a_copy() {
+        let dir = tempfile::tempdir().unwrap();
+        let load = || DepartureRecord::load(dir.path().join("departure"));
+        load().note_twin("a twin");
+        assert_eq!(load().get(), None);
+        let moved = load();
+        moved.may_be_copy.store(true, Ordering::Relaxed);
+        moved.note_twin("a twin");
+        assert_eq!([moved.get(), load().get()], [Some(Departure::Removed); 2]);
     }
 
     #[test]

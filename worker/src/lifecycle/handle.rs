@@ -293,6 +293,11 @@ impl WorkerHandle {
         docker::remove_tasks(&self.host).await;
     }
 
+    /// Says that this host lacks the address that its files had. If another host then responds as this node, this one is the copy.
+    pub fn note_lost_address(&self) {
+        self.host.cluster.departure.may_be_copy.store(true, std::sync::atomic::Ordering::Relaxed);
+    }
+
     /// True if [`Self::stop_tasks`] was called, even before the daemon restarted. The node must then finish leaving.
     pub fn is_leaving(&self) -> bool {
         self.host.cluster.departure.get() == Some(Departure::Leaving)

@@ -147,15 +147,37 @@ impl Request<'_> {
         Some(Obstacle::new(&host.destination, cause, help))
     }
 
+    /// A reset cannot be undone, so the original must be alive.
+    fn copy_obstacle(&self, host: &Host) -> Option<Obstacle> {
+        let leave = format!("run `swarmctl -H {} leave --force`", host.destination.url());
+        let original = host.node.as_ref().and_then(|node| self.cluster.member(&node.id));
+        if let Some(lost) =
+            original.filter(|member| !member.is_ready() && self.cluster.host_of(member, self.hosts).is_none())
+        {
+            let help = format!(
+                "to let it take that node's place with the snapshot's data, delete worker/copy in its /var/lib/swarmd, and restart swarmd; \
+                 to make it a new node, {leave}. Then repeat this command"
+            );
+            return Some(Obstacle::new(
+                &host.destination,
+                format!("it is a copy of the node \"{}\", which is down", lost.name),
+                help,
+            ));
+        }
+        let is_old = host.facts.swarmd.version < Some(FIRST_WITH_COPY_MARK);
+        is_old.then(|| {
+            Obstacle::new(
+                &host.destination,
+                "it is a copy of another node",
+                format!("{leave} while the original is running"),
+            )
+        })
+    }
+
     /// For a host that the cluster does not list.
     fn foreign_membership(&self, host: &Host) -> Option<Obstacle> {
         if host.is_copy {
-            let help = format!(
-                "run `swarmctl -H {} leave --force` while the original is running",
-                host.destination.url()
-            );
-            let is_old = host.facts.swarmd.version < Some(FIRST_WITH_COPY_MARK);
-            return is_old.then(|| Obstacle::new(&host.destination, "it is a copy of another node", help));
+            return self.copy_obstacle(host);
         }
         if host.is_stopped_node() {
             return Some(stopped(host));

@@ -269,6 +269,17 @@ fn copy_of_a_member_is_reset_and_joins_as_a_new_node() {
 }
 
 #[test]
+fn copy_of_a_lost_node_is_not_reset() {
+    let (mut hosts, mut cluster) = cluster(1, 1);
+    hosts[1] = Host { is_copy: true, given_name: Some("h3".into()), ..readdressed(&hosts, "10.0.0.3") };
+    cluster.members[1].state = NodeState::Down;
+    assert_obstacles(
+        planned(&hosts, &cluster, Roles::Given(None)),
+        &["copy of the node \"h2\", which is down"],
+    );
+}
+
+#[test]
 fn docker_from_snap_and_a_bridge_over_a_node_are_obstacles() {
     assert_obstacles(init(&[host_with(1, "address eth0 10.0.0.1; docker snap")]), &["snap"]);
     let host = |n| host_with(n, &format!("address eth0 172.17.9.{n}; docker stopped; docker default-bridge"));

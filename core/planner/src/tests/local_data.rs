@@ -308,3 +308,16 @@ fn replacement_that_cannot_start_on_the_copy_only_goes_back() {
     cluster.settle_for_now();
     assert_eq!(cluster.node_of(1), node);
 }
+
+#[test]
+fn task_with_files_outwaits_a_slow_reboot_that_was_announced() {
+    let mut cluster = with_data(created(), bound(), &[(RESCHEDULE_AFTER_LABEL, "1m")]);
+    let node = cluster.node_of(1);
+    cluster.prepare_reboot(node);
+    lose_its_node(&mut cluster);
+    for (minutes, has_moved) in [(20, false), (11, true)] {
+        cluster.now_ms += minutes * 60_000;
+        cluster.settle_for_now();
+        assert_eq!(cluster.live(1).iter().any(|task| task.node != id(node)), has_moved);
+    }
+}

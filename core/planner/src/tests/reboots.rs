@@ -4,7 +4,7 @@ use super::drains::{on_h1, phases};
 use super::*;
 
 impl Cluster {
-    fn prepare_reboot(&mut self, n: u64) {
+    pub(super) fn prepare_reboot(&mut self, n: u64) {
         let update = NodeUpdate {
             availability: Some(Availability::Pause),
             prepares_reboot: true,

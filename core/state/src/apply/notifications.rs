@@ -41,6 +41,7 @@ pub fn change(step: &mut Step<'_>, change: &NotificationChange) -> Reply {
         NotificationChange::NoteMonitorFailure(failure) => set_failure(&mut next.monitor, failure.as_ref()),
         NotificationChange::NoteRestore => {
             next.is_restored = true;
+            set_failure(&mut next.webhook, None);
             next.outbox.clear();
         }
     }

@@ -14,7 +14,7 @@ mod takeover;
 
 use crate::access::{ApiListener, Authorized, Method};
 use crate::peers::epochs;
-use crate::rpc::node_requests::{AskFailed, ask};
+use crate::rpc::node_requests::ask;
 use crate::rpc::{Admitted, ManagerContext, Records, calling_node};
 use futures::StreamExt;
 use futures::stream::Map;
@@ -186,10 +186,13 @@ async fn refuse_copy(ctx: &ManagerContext, registration: &Registration) -> Resul
     });
     let Some(addr) = copy else { return Ok(()) };
     let node = registration.node;
-    // A manager answers for its own host without a session, so that proves nothing.
-    if registration.from != addr && node != here.id && responds(ctx, node).await {
-        let message =
-            format!("node {node} is already connected from {addr}, so this host runs on a copy of its files");
+    // A manager answers for its own host even without a session, so that proves nothing.
+    let is_worker =
+        ctx.replica.read(|state| state.node(&node).is_some_and(|record| record.manager.is_none()));
+    if is_worker && node != here.id && responds(ctx, node).await {
+        let message = format!(
+            "node {node} is already connected from {addr}, so one of the two hosts is a copy of the other"
+        );
         return Err(ErrorReason::Copy.attach(Status::already_exists(message)));
     }
     Err(Status::already_exists(format!(
@@ -198,10 +201,10 @@ async fn refuse_copy(ctx: &ManagerContext, registration: &Registration) -> Resul
     )))
 }
 
-/// Every node rejects the empty request at once.
+/// Only a response counts, because a rejection may come from the manager that passes the request on.
 async fn responds(ctx: &ManagerContext, node: NodeId) -> bool {
-    let empty = v1::Question { number: 0, deadline_ms: PRESENCE_MS, kind: None };
-    matches!(ask(ctx, node, empty).await, Ok(_) | Err(AskFailed::Refused(_)))
+    let kind = Some(v1::question::Kind::ReadTraffic(v1::ReadTraffic {}));
+    ask(ctx, node, v1::Question { number: 0, deadline_ms: PRESENCE_MS, kind }).await.is_ok()
 }
 
 /// Warns if another node has the same data-path address. That is not rejected, because the record of the other node may

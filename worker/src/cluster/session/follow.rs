@@ -57,7 +57,7 @@ pub(crate) async fn follow(
         tracing::info!("no session: {}", why.reason);
         match why.severity {
             Severity::Removed => registration.departure.note_removed(),
-            Severity::Copy => registration.departure.note_copy(&why.reason),
+            Severity::Copy => registration.departure.note_twin(&why.reason),
             Severity::Unreachable | Severity::NotNow | Severity::Refused => {}
         }
         match &addr {

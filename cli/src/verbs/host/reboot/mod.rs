@@ -143,14 +143,35 @@ impl Reboots<'_> {
         Ok(())
     }
 
-    /// Moves the tasks that can move. If one of them does not come up elsewhere, the host takes all back.
+    /// Returns when the tasks that can move have left, and the cluster has no other work.
     async fn empty(
         &mut self,
         client: &Client,
         position: usize,
         member: &Member,
     ) -> Result<BegunReboot, CliError> {
-        tasks::await_work(client, member).await?;
+        loop {
+            // A release may need a new task on this node, which it does not get while the node is paused.
+            if tasks::has_work(client, member).await? {
+                if let Some(begun) = self.fleet.at(position)?.0.notes.begun_reboot() {
+                    end_pause(client, member, begun).await?;
+                }
+                tasks::await_work(client, member).await?;
+            }
+            let begun = self.move_tasks(client, position, member).await?;
+            if !tasks::has_work(client, member).await? {
+                return Ok(begun);
+            }
+        }
+    }
+
+    /// If a task does not come up elsewhere, the host takes all back.
+    async fn move_tasks(
+        &mut self,
+        client: &Client,
+        position: usize,
+        member: &Member,
+    ) -> Result<BegunReboot, CliError> {
         let begun = match self.fleet.at(position)?.0.notes.begun_reboot() {
             Some(begun) => begun.clone(),
             None => self.begin(client, position, member).await?,
@@ -204,14 +225,13 @@ impl Reboots<'_> {
         begun: &BegunReboot,
     ) -> Result<(), CliError> {
         progress(&member.name, "call off the reboot, because a task cannot move");
-        cluster::end_reboot(client, member, begun.availability).await?;
+        end_pause(client, member, begun).await?;
         tasks::take_back(client, member, begun).await?;
         self.note(position, Some(RebootNote { queued_s: now_s(), begun: None })).await
     }
 
     async fn restart(&mut self, client: &Client, position: usize, member: &Member) -> Result<(), CliError> {
         // The moves may have taken minutes.
-        tasks::await_work(client, member).await?;
         await_other_managers(&self.fleet, client, position).await?;
         cluster::prepare_reboot(client, member).await?;
         let staying = tasks::on_node(client, member).await?;
@@ -240,14 +260,38 @@ impl Reboots<'_> {
         let (host, session) = self.fleet.at(position)?;
         let of_daemon = Baseline { routes: Vec::new(), ..begun.baseline.clone() };
         with_journal(Watch { host, session, baseline: &of_daemon }.monitor(client).await, session).await?;
+        if is_drained_since(member, begun) {
+            return cluster::end_reboot(client, member, Availability::Drain).await;
+        }
         // The reboot explains a database that is still starting. But a task that has to be replaced needs an active node.
         let _ = tasks::await_running(client, begun, HEALTH_WAIT).await;
-        cluster::end_reboot(client, member, begun.availability).await?;
-        tasks::await_running(client, begun, tasks::START_WAIT).await?;
+        end_pause(client, member, begun).await?;
+        let limit = if self.is_forced { HEALTH_WAIT } else { tasks::START_WAIT };
+        self.unless_forced(tasks::await_running(client, begun, limit).await)?;
         tasks::take_back(client, member, begun).await?;
-        eventually(HEALTH_WAIT, async || {
-            Watch { host, session, baseline: &begun.baseline }.check(client).await
-        })
-        .await
+        let watch = Watch { host, session, baseline: &begun.baseline };
+        self.unless_forced(eventually(HEALTH_WAIT, async || watch.check(client).await).await)
+    }
+
+    /// For a service or a site that has not recovered.
+    fn unless_forced(&self, result: Result<(), CliError>) -> Result<(), CliError> {
+        match result {
+            Err(error) if self.is_forced => say(&format!("warning: {}", error.without_help())),
+            Err(error) => return Err(error.with_help("to go on although it is broken, pass `--force`")),
+            Ok(()) => {}
+        }
+        Ok(())
+    }
+}
+
+/// An operator may have drained a host that was away for long. That decision stands.
+fn is_drained_since(member: &Member, begun: &BegunReboot) -> bool {
+    member.availability == Availability::Drain && begun.availability != Availability::Drain
+}
+
+async fn end_pause(client: &Client, member: &Member, begun: &BegunReboot) -> Result<(), CliError> {
+    match is_drained_since(member, begun) {
+        true => Ok(()),
+        false => cluster::end_reboot(client, member, begun.availability).await,
     }
 }

@@ -48,7 +48,11 @@ fn hosted(task: v1::RebootTask, member: &Member) -> HostedTask {
     }
 }
 
-/// Waits for releases, volume moves and restores.
+/// True during a release, a volume move or a restore.
+pub async fn has_work(client: &Client, member: &Member) -> Result<bool, CliError> {
+    Ok(!check(client, member).await?.awaited.is_empty())
+}
+
 pub async fn await_work(client: &Client, member: &Member) -> Result<(), CliError> {
     let Some(work) = check(client, member).await?.awaited.pop() else { return Ok(()) };
     progress(&member.name, format!("wait for {work}"));
