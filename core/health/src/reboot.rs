@@ -4,6 +4,7 @@ use crate::commands::{reboot_host, reboot_hosts_if_needed};
 use crate::{Finding, NodeRef, Severity, name_some};
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 use swarm_model::duration::approximate_ms;
 
 /// A reboot explains problems for this long after it was announced.
@@ -15,6 +16,21 @@ pub fn reboot_note<'a>(hosts: impl Iterator<Item = &'a str>) -> Option<String> {
     let hosts = name_some(hosts, MAX_NAMED);
     (!hosts.is_empty())
         .then(|| format!("updates on {hosts} wait for a reboot; run `{}`", reboot_hosts_if_needed()))
+}
+
+/// Says why these hosts get no tasks, before that is a finding.
+pub fn paused_for_reboot_note<'a>(hosts: impl Iterator<Item = &'a str>) -> Option<String> {
+    let hosts: Vec<&str> = hosts.collect();
+    let command = reboot_host(hosts.first()?);
+    let hosts = name_some(hosts.into_iter(), MAX_NAMED);
+    Some(format!(
+        "a reboot keeps {hosts} paused; if its command was interrupted, repeat it, or run `{command}`"
+    ))
+}
+
+/// Replaces the advice for a host that is lost.
+pub(crate) fn advise_waiting(finding: &mut Finding, host: &str) {
+    finding.fix = format!("Wait until {host} has booted. Its reboot was planned.");
 }
 
 pub(crate) fn unfinished_reboot(node: &NodeRef, announced_ms: u64, now_ms: u64) -> Option<Finding> {

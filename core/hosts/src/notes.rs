@@ -31,6 +31,8 @@ impl Notes {
 pub struct RebootNote {
     /// By the client's clock.
     pub queued_s: u64,
+    /// The names of all hosts in the command's plan. Those without a note are done.
+    pub planned: Vec<String>,
     /// `None` while it is the turn of other hosts.
     pub begun: Option<BegunReboot>,
 }

@@ -1,11 +1,12 @@
 //! Plans `host reboot`.
 //!
 //! The command first leaves a note on each host of its plan, and removes it when that host is done. So a repeated command reboots no host
-//! twice. A host that has begun comes first, even if nobody has named it, because its tasks are still elsewhere.
+//! twice. A host that has begun gets its tasks back even if nobody has named it, but reboots only if it is wanted.
 
 use crate::cluster::{Cluster, Member};
 use crate::facts::DockerState;
 use crate::host::{Host, Membership};
+use crate::notes::RebootNote;
 use crate::outline::{Obstacle, Outline, listed};
 use crate::rolling::{FIX_FIRST, Scope, Turn, access_obstacle};
 use crate::setup::neglect_warnings;
@@ -59,10 +60,20 @@ pub enum Fate {
 
 #[derive(Debug, Clone, Default)]
 pub struct Plan {
-    /// The positions of the hosts.
-    pub hosts: Vec<usize>,
+    /// The positions of the hosts that an interrupted command has left paused, and that do not reboot now. They come first.
+    pub to_finish: Vec<usize>,
+    pub to_reboot: Vec<usize>,
+    /// For [`crate::RebootNote::planned`].
+    pub names: Vec<String>,
     pub needs_unlock_key: bool,
     pub outline: Outline,
+}
+
+impl Plan {
+    fn add_unlock(&mut self, host: &Host) {
+        self.needs_unlock_key = true;
+        self.outline.add(host.name(), "unlock the manager");
+    }
 }
 
 impl Host {
@@ -74,37 +85,45 @@ impl Host {
 
 pub fn plan(request: &Request<'_>) -> Result<Plan, Vec<Obstacle>> {
     let Scope { hosts, cluster, .. } = request.scope;
-    let is_resumed = hosts.iter().any(|host| request.scope.includes(host) && request.is_unfinished(host));
-    let mut due: Vec<(usize, &Host)> =
-        hosts.iter().enumerate().filter(|(_, host)| request.is_due(host, is_resumed)).collect();
+    let done = request.done_hosts();
+    let mut plan = Plan::default();
+    let mut begun = Vec::new();
+    let mut due = Vec::new();
+    for (position, host) in hosts.iter().enumerate().filter(|(_, host)| request.scope.is_node(host)) {
+        let has_begun = host.notes.begun_reboot().is_some();
+        begun.extend(has_begun.then_some(host));
+        if request.is_wanted(host) && !done.contains(&host.name()) && !(has_begun && host.has_rebooted()) {
+            due.push((position, host));
+        } else if has_begun {
+            plan.to_finish.push(position);
+            request.describe_finish(host, &mut plan);
+        }
+    }
     due.sort_by_key(|(_, host)| Turn::of(host, cluster));
-    let begun: Vec<&Host> =
-        due.iter().map(|(_, host)| *host).filter(|host| host.notes.begun_reboot().is_some()).collect();
     let mut obstacles = request.scope.unreached("reboot");
     obstacles.extend(hosts.iter().filter(|host| request.scope.includes(host)).filter_map(too_old));
     obstacles.extend(request.scope.quorum_obstacles(&begun));
-    obstacles.extend(
-        due.iter().filter(|(_, host)| !host.has_rebooted()).flat_map(|(_, host)| request.obstacles(host)),
-    );
+    obstacles.extend(due.iter().flat_map(|(_, host)| request.obstacles(host)));
     if !obstacles.is_empty() {
         return Err(obstacles);
     }
-    let mut plan = Plan { hosts: due.iter().map(|(position, _)| *position).collect(), ..Plan::default() };
-    for (_, host) in &due {
-        request.describe(host, &mut plan);
+    for (position, host) in &due {
+        plan.to_reboot.push(*position);
+        request.describe_reboot(host, &mut plan);
     }
-    let is_skipped = |host: &&Host| request.scope.includes(host) && !request.is_due(host, is_resumed);
-    let skipped = listed(hosts.iter().filter(is_skipped).map(Host::name));
-    if is_resumed && !skipped.is_empty() {
+    let rebooting: Vec<&Host> = due.iter().map(|(_, host)| *host).collect();
+    plan.names = done
+        .iter()
+        .copied()
+        .chain(begun.iter().chain(&rebooting).map(|host| host.name()))
+        .map(String::from)
+        .collect();
+    if !done.is_empty() {
         plan.outline
             .warnings
-            .push(format!("this continues an interrupted command, and so does not reboot {skipped}"));
+            .push(format!("this continues an interrupted command, which has rebooted {}", listed(&done)));
     }
-    let rebooting: Vec<&Host> =
-        due.iter().map(|(_, host)| *host).filter(|host| !host.has_rebooted()).collect();
-    if let Some(cluster) = cluster {
-        plan.outline.warnings.extend(request.warnings(&rebooting, cluster));
-    }
+    plan.outline.warnings.extend(cluster.iter().flat_map(|cluster| request.warnings(&rebooting, cluster)));
     Ok(plan)
 }
 
@@ -137,11 +156,6 @@ impl Request<'_> {
         self.member_on(host).and_then(|member| self.tasks.get(&member.id)).map_or(&[], Vec::as_slice)
     }
 
-    fn availability_before(&self, host: &Host) -> Option<Availability> {
-        let noted = host.notes.begun_reboot().map(|begun| begun.availability);
-        noted.or_else(|| Some(self.member_on(host)?.availability))
-    }
-
     fn is_unfinished(&self, host: &Host) -> bool {
         host.notes.reboot.as_ref().is_some_and(|note| {
             note.begun.is_some()
@@ -149,12 +163,21 @@ impl Request<'_> {
         })
     }
 
-    fn is_due(&self, host: &Host, is_resumed: bool) -> bool {
-        if host.notes.begun_reboot().is_some() {
-            return self.scope.is_node(host);
-        }
+    /// The names of the wanted hosts that an interrupted command has rebooted, if this command continues that one.
+    fn done_hosts(&self) -> Vec<&str> {
+        let included = || self.scope.hosts.iter().filter(|host| self.scope.includes(host));
+        let notes =
+            included().filter(|host| self.is_unfinished(host)).filter_map(|host| host.notes.reboot.as_ref());
+        let is_recent = |note: &&RebootNote| self.now_s.abs_diff(note.queued_s) < QUEUE_LIFETIME_S;
+        let planned: Vec<&String> = notes.filter(is_recent).flat_map(|note| &note.planned).collect();
+        let is_done =
+            |host: &&Host| !self.is_unfinished(host) && planned.iter().any(|name| *name == host.name());
+        included().filter(|host| self.is_wanted(host)).filter(is_done).map(Host::name).collect()
+    }
+
+    fn is_wanted(&self, host: &Host) -> bool {
         let is_needed = !self.only_if_needed || host.node.as_ref().is_none_or(|node| node.needs_reboot);
-        self.scope.includes(host) && is_needed && (!is_resumed || self.is_unfinished(host))
+        self.scope.includes(host) && is_needed
     }
 
     fn obstacles(&self, host: &Host) -> Vec<Obstacle> {
@@ -174,34 +197,41 @@ impl Request<'_> {
         found
     }
 
-    fn describe(&self, host: &Host, plan: &mut Plan) {
+    fn describe_finish(&self, host: &Host, plan: &mut Plan) {
+        if host.membership() == Some(Membership::Locked) {
+            plan.add_unlock(host);
+        }
+        let step = if host.has_rebooted() {
+            "finish the checks of its reboot"
+        } else {
+            "call off its interrupted reboot"
+        };
+        plan.outline.add(host.name(), format!("{step}, and take its tasks back"));
+    }
+
+    fn describe_reboot(&self, host: &Host, plan: &mut Plan) {
         let name = host.name();
-        let tasks = self.tasks_on(host);
-        let is_drained =
-            self.member_on(host).is_some_and(|member| member.availability == Availability::Drain);
-        let moving = listed(
-            tasks.iter().filter(|task| task.fate == Fate::Moves && !is_drained).map(|task| &task.name),
-        );
-        if !host.has_rebooted() {
-            if !moving.is_empty() {
-                plan.outline.add(name, format!("move {moving} to other nodes"));
-            }
-            let mut staying: Vec<&HostedTask> =
-                tasks.iter().filter(|task| task.fate != Fate::Moves || is_drained).collect();
-            staying.sort_by_key(|task| task.stop_rank);
-            staying.into_iter().for_each(|task| plan.outline.add(name, describe_stop(task)));
-            plan.outline.add(name, "reboot");
+        let begun = host.notes.begun_reboot();
+        let availability =
+            begun.map(|begun| begun.availability).or(self.member_on(host).map(|member| member.availability));
+        let moves =
+            |task: &&HostedTask| task.fate == Fate::Moves && availability != Some(Availability::Drain);
+        let (moving, mut staying): (Vec<&HostedTask>, Vec<_>) = self.tasks_on(host).iter().partition(moves);
+        if !moving.is_empty() {
+            plan.outline
+                .add(name, format!("move {} to other nodes", listed(moving.iter().map(|task| &task.name))));
         }
-        let gets_locked = self.scope.cluster.is_some_and(|cluster| cluster.is_locked)
-            && self.member_on(host).is_some_and(Member::is_manager)
-            && !host.has_rebooted();
-        if gets_locked || host.membership() == Some(Membership::Locked) {
-            plan.needs_unlock_key = true;
-            plan.outline.add(name, "unlock the manager");
+        staying.sort_by_key(|task| task.stop_rank);
+        staying.into_iter().for_each(|task| plan.outline.add(name, describe_stop(task)));
+        plan.outline.add(name, "reboot");
+        let is_locked = self.scope.cluster.is_some_and(|cluster| cluster.is_locked);
+        if (is_locked && self.member_on(host).is_some_and(Member::is_manager))
+            || host.membership() == Some(Membership::Locked)
+        {
+            plan.add_unlock(host);
         }
-        if host.has_rebooted() {
-            plan.outline.add(name, "finish the checks of its reboot, and take its tasks back");
-        } else if !moving.is_empty() && self.availability_before(host) == Some(Availability::Active) {
+        let has_moves = !moving.is_empty() || begun.is_some_and(|begun| !begun.moved.is_empty());
+        if has_moves && availability == Some(Availability::Active) {
             plan.outline.add(name, "take its tasks back");
         }
     }

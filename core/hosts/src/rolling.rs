@@ -81,7 +81,8 @@ impl Scope<'_> {
             return Obstacle::new(name, "no node has this name", "`swarmctl node ls` lists the nodes");
         }
         let help = format!(
-            "fix its login, or give the context one with `swarmctl host add USER@HOST`; to skip it, name the hosts to {verb}"
+            "wait if it is booting, fix its login, or give the context one with `swarmctl host add USER@HOST`; to skip it, name only the \
+             other hosts to {verb}"
         );
         Obstacle::new(name, "ssh has not reached this node", help)
     }

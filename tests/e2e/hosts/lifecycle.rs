@@ -207,6 +207,11 @@ fn reboot(w: &World, laptop: &Project) -> Result<()> {
     let notes = laptop.ctl("doctor")?.stderr;
     ensure!(notes.contains("updates on h3 and h4 wait for a reboot"), "{notes}");
     interrupt(laptop, &command, w.host(4), "test -e /var/log/boots")?;
+    eventually("doctor names the paused host", || {
+        let notes = laptop.ctl("doctor")?.stderr;
+        ensure!(notes.contains("a reboot keeps h4 paused"), "{notes}");
+        Ok(())
+    })?;
     eventually("the reboot is finished", || laptop.ctl(&ctl(commands::reboot_host("h4")))?.ok())?;
     laptop.ctl(&command)?.ok()?;
     let of_servers =

@@ -115,6 +115,27 @@ fn outage_is_one_message_and_one_all_clear() {
 }
 
 #[test]
+fn risk_that_outlasts_its_outage_gets_no_second_all_clear() {
+    let mut world = World::new();
+    world.set_down(true);
+    world.pass(60);
+    world.sites[0].state = SiteState::Up;
+    world.findings[0] = Finding {
+        severity: Severity::Risk,
+        what: "It has failed often.".into(),
+        ..world.findings[0].clone()
+    };
+    assert_eq!(world.pass(300), [Resolved]);
+    assert!(
+        world.last_text().ends_with("runs again. Still a risk: It has failed often."),
+        "{}",
+        world.last_text()
+    );
+    world.findings.clear();
+    assert_eq!((world.pass(300), world.record.open.len()), (vec![], 0));
+}
+
+#[test]
 fn short_outage_is_not_reported_unless_it_keeps_coming_back() {
     let mut world = World::new();
     let mut play = |down_s, up_s| {

@@ -1,6 +1,7 @@
 //! Words the messages. They are plain text, and their first line has to be enough for a phone's lock screen.
 
-use super::facts::{AlarmFacts, FailedRelease};
+use super::facts::{AlarmFacts, FailedRelease, subjects_of};
+use super::is_outage;
 use crate::sites::down_sentence;
 use crate::{Finding, Severity, name_some};
 use alloc::collections::BTreeSet;
@@ -85,7 +86,7 @@ pub(super) fn all_clear(facts: &AlarmFacts<'_>, ends: &[End<'_>], open: &[Alarm]
     let closed_sites = of_sites(true);
     let mut lines: Vec<String> = sites_end(&of_sites(false), false).into_iter().collect();
     lines.extend(sites_end(&closed_sites, true));
-    for line in ends.iter().filter_map(|end| other_end(end, ends, open)) {
+    for line in ends.iter().filter_map(|end| other_end(facts, end, ends, open)) {
         if !lines.contains(&line) {
             lines.push(line);
         }
@@ -112,11 +113,18 @@ fn sites_end(sites: &[(&str, u64)], is_removed: bool) -> Option<String> {
 }
 
 /// A topic gets one line, even if both of its alarms end.
-fn other_end(end: &End<'_>, ends: &[End<'_>], open: &[Alarm]) -> Option<String> {
+fn other_end(facts: &AlarmFacts<'_>, end: &End<'_>, ends: &[End<'_>], open: &[Alarm]) -> Option<String> {
     let Alarm { subject, summary, .. } = end.alarm;
     let is_twin = |other: &Alarm| other.subject.topic == subject.topic && other.subject != *subject;
     let is_at_risk = open.iter().any(is_twin);
-    if subject.is_broken && ends.iter().any(|other| is_twin(other.alarm)) {
+    // A service that has crashed often remains a risk for some minutes after its outage has had its all-clear.
+    let is_same_outage =
+        |ended: &Alarm| is_twin(ended) && is_outage(&ended.subject) && ended.began_ms == end.alarm.began_ms;
+    let is_told = match subject.is_broken {
+        true => ends.iter().any(|other| is_twin(other.alarm)),
+        false => facts.record.ended.iter().any(is_same_outage),
+    };
+    if is_told {
         return None;
     }
     Some(match (&subject.topic, end.is_removed) {
@@ -125,7 +133,12 @@ fn other_end(end: &End<'_>, ends: &[End<'_>], open: &[Alarm]) -> Option<String> 
             format!("Closed: service \"{name}\" was removed or scaled to zero.")
         }
         (AlarmTopic::Service(name), false) if is_at_risk => {
-            format!("Resolved: service \"{name}\" runs again, but still has a problem.")
+            let risk = facts
+                .findings
+                .iter()
+                .find(|merged| subjects_of(merged).any(|own| own.topic == subject.topic));
+            let risk = risk.map(|merged| format!(" Still a risk: {}", merged.finding.what));
+            format!("Resolved: service \"{name}\" runs again.{}", risk.unwrap_or_default())
         }
         (AlarmTopic::Service(name), false) => format!("Resolved: service \"{name}\" runs as it should."),
         _ if is_at_risk => return None,

@@ -13,7 +13,7 @@ mod releases;
 mod services;
 
 use crate::alarms::{dead_monitor, dead_webhook};
-use crate::reboot::unfinished_reboot;
+use crate::reboot::{MAX_REBOOT_MS, advise_waiting, unfinished_reboot};
 use crate::{Finding, NodeRef};
 pub use addresses::AddressShortage;
 use addresses::full_network;
@@ -266,6 +266,7 @@ impl ClusterCheck {
         report
             .findings
             .extend(reboots.filter_map(|(node, at_ms)| unfinished_reboot(node, *at_ms, facts.now_ms)));
+        facts.explain_by_reboots(&mut report.findings);
         // A finding without a time of its own gets the time at which it first appeared.
         for finding in report.findings.iter_mut().filter(|finding| finding.since_ms == 0) {
             let earlier = self.last.iter().find(|earlier| earlier.is_same_as(finding));
@@ -331,6 +332,23 @@ impl ClusterReport {
 }
 
 impl ClusterFacts {
+    fn explain_by_reboots(&self, findings: &mut [Finding]) {
+        let current = self.reboots.iter().filter(|(_, at_ms)| self.now_ms.abs_diff(*at_ms) < MAX_REBOOT_MS);
+        for (node, _) in current {
+            let has_data_there = |service: &&ServiceFacts| matches!(&service.trouble, ServiceTrouble::VolumeLost { host, .. } if *host == node.hostname);
+            let waiting: Vec<&String> =
+                self.services.iter().filter(has_data_there).map(|service| &service.name).collect();
+            let is_explained = |finding: &&mut Finding| match finding.code.as_str() {
+                NODE_DOWN => finding.node.as_ref() == Some(node),
+                code => code == SERVICE_UNPLACED && waiting.contains(&&finding.object),
+            };
+            findings
+                .iter_mut()
+                .filter(is_explained)
+                .for_each(|finding| advise_waiting(finding, &node.hostname));
+        }
+    }
+
     fn is_missing(&self, node: &NodeFacts, answers: &Answers) -> bool {
         let is_away = self.managers.away.contains(&node.node.id);
         match node.state {

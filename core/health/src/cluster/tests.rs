@@ -420,3 +420,14 @@ fn paused_scheduling_is_a_finding_without_a_missing_task() {
         ["scheduling-paused"]
     );
 }
+
+#[test]
+fn host_that_reboots_is_not_to_be_removed_until_it_is_overdue() {
+    let lost = node(4, NodeState::Down);
+    let fix = |announced_ms| {
+        let reboots = vec![(lost.node.clone(), announced_ms)];
+        lasting(ClusterFacts { nodes: vec![lost.clone()], reboots, ..cluster() }).findings.remove(0).fix
+    };
+    assert!(fix(NOW_MS).starts_with("Wait until h4 has booted"));
+    assert!(fix(NOW_MS - MAX_REBOOT_MS).contains("node rm"));
+}

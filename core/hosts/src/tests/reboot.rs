@@ -33,7 +33,11 @@ fn task(name: &str, fate: Fate, stop_rank: u32) -> HostedTask {
 
 fn note(host: &mut Host, has_begun: bool, has_rebooted: bool) {
     let begun = BegunReboot::new(Availability::Active, Baseline::default(), &[], &BTreeMap::new());
-    host.notes.reboot = Some(RebootNote { queued_s: NOW_S, begun: has_begun.then_some(begun) });
+    host.notes.reboot = Some(RebootNote {
+        queued_s: NOW_S,
+        planned: ["h1", "h2", "h3"].map(String::from).into(),
+        begun: has_begun.then_some(begun),
+    });
     host.facts.system.awaits_reboot = !has_rebooted;
 }
 
@@ -44,9 +48,9 @@ fn steps(plan: &Plan) -> Vec<String> {
 #[test]
 fn leader_is_last_and_a_host_without_updates_can_be_skipped() {
     let (mut hosts, cluster) = cluster(3, 1);
-    assert_eq!(plan(&request(&hosts, &cluster)).unwrap().hosts, [3, 1, 2, 0]);
+    assert_eq!(plan(&request(&hosts, &cluster)).unwrap().to_reboot, [3, 1, 2, 0]);
     hosts[2].node.as_mut().unwrap().needs_reboot = true;
-    assert_eq!(plan(&Request { only_if_needed: true, ..request(&hosts, &cluster) }).unwrap().hosts, [2]);
+    assert_eq!(plan(&Request { only_if_needed: true, ..request(&hosts, &cluster) }).unwrap().to_reboot, [2]);
 }
 
 #[test]
@@ -87,15 +91,14 @@ fn repeated_command_reboots_no_host_twice() {
     note(&mut hosts[0], false, false);
     note(&mut hosts[2], true, true);
     let resumed = plan(&request(&hosts, &cluster)).unwrap();
-    assert_eq!(
-        steps(&resumed),
-        ["h3: finish the checks of its reboot, and take its tasks back", "h1: reboot"]
-    );
-    assert!(resumed.outline.warnings[0].ends_with("does not reboot h2, h4"));
+    assert_eq!((resumed.to_finish, resumed.to_reboot), ([2].into(), [3, 0].into()), "h4 was not planned");
+    assert!(resumed.outline.warnings[0].ends_with("has rebooted h2"));
+    note(&mut hosts[2], true, false);
     let scope = Scope { hosts: &hosts, cluster: Some(&cluster), only: &["h4".into()] };
-    assert_eq!(plan(&Request { scope, ..request(&hosts, &cluster) }).unwrap().hosts, [2, 3]);
+    let other = plan(&Request { scope, ..request(&hosts, &cluster) }).unwrap();
+    assert_eq!(steps(&other), ["h3: call off its interrupted reboot, and take its tasks back", "h4: reboot"]);
     hosts[2].notes.reboot = None;
-    assert_eq!(plan(&Request { now_s: 2 * NOW_S, ..request(&hosts, &cluster) }).unwrap().hosts.len(), 4);
+    assert_eq!(plan(&Request { now_s: 2 * NOW_S, ..request(&hosts, &cluster) }).unwrap().to_reboot.len(), 4);
 }
 
 #[test]

@@ -19,7 +19,7 @@ use swarm_health::tunnels::{encryption_note, failed_switch_note};
 use swarm_health::{
     ATTEMPT_PAUSE_MS, AfterSilence, CHECKS_MS, ClusterFinding, Finding, JOB_FAILED, NodeRef, NotExamined,
     PRESENCE_MS, SERVICE_FAILS, SERVICE_HOOK_FAILED, SERVICE_UPDATE_PAUSED, Unanswered, accept_report,
-    captured_apart_note, no_engine_note, reboot_note, unprotected_note,
+    captured_apart_note, no_engine_note, paused_for_reboot_note, reboot_note, unprotected_note,
 };
 use swarm_model::{Node, NodeId, Purpose};
 use swarm_os::now_ms;
@@ -85,6 +85,11 @@ pub async fn examine(
     notes.extend(ctx.replica.read(|state| unprotected_note(&unprotected_volumes(state))));
     notes.extend(captured_apart_note(ctx.replica.read(stacks_captured_apart).iter().map(AsRef::as_ref)));
     notes.extend(ctx.replica.read(restore_notes));
+    notes.extend(ctx.replica.read(|state| {
+        paused_for_reboot_note(
+            state.nodes().filter(|node| node.prepares_reboot()).map(|node| node.hostname.as_str()),
+        )
+    }));
     notes.extend(reboot_note(unrebooted.iter().map(String::as_str)));
     if wanted.is_empty() {
         notes.extend(ctx.replica.read(|state| host_loss_notes(state, probe.sites.as_ref(), now_ms())));

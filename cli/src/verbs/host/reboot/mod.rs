@@ -45,16 +45,25 @@ pub async fn run(selection: Selection, args: &HostRebootArgs) -> Result<(), CliE
         broken_routes: &facts.broken_routes,
         now_s: now_s(),
     }))?;
-    if !report::approve(&plan.outline, args.approval).await? || plan.hosts.is_empty() {
+    if !report::approve(&plan.outline, args.approval).await? || plan.outline.steps.is_empty() {
         return Ok(());
     }
-    let mut reboots = Reboots { fleet, key: UnlockKey::new(args.key_file.as_deref()), is_forced: args.force };
+    let mut reboots = Reboots {
+        fleet,
+        planned: plan.names.clone(),
+        key: UnlockKey::new(args.key_file.as_deref()),
+        is_forced: args.force,
+    };
     if plan.needs_unlock_key {
         reboots.key.get(client.as_ref()).await?;
     }
-    let count = plan.hosts.len();
+    let count = plan.to_reboot.len();
     reboots.carry_out(plan).await.map_err(report::resumable)?;
-    print(&if count == 1 { "1 host is rebooted.\n".into() } else { format!("{count} hosts are rebooted.\n") })
+    print(&match count {
+        0 => "The interrupted command is finished.\n".into(),
+        1 => "1 host is rebooted.\n".into(),
+        _ => format!("{count} hosts are rebooted.\n"),
+    })
 }
 
 #[derive(Default)]
@@ -80,36 +89,29 @@ fn now_s() -> u64 {
 
 struct Reboots<'a> {
     fleet: Fleet,
+    planned: Vec<String>,
     key: UnlockKey<'a>,
     is_forced: bool,
 }
 
 impl Reboots<'_> {
     async fn carry_out(&mut self, plan: Plan) -> Result<(), CliError> {
-        let mut waiting = Vec::new();
-        let mut rebooted = Vec::new();
-        for position in plan.hosts {
+        for &position in plan.to_finish.iter().chain(&plan.to_reboot) {
             let (host, session) = self.fleet.at(position)?;
-            match host.notes.begun_reboot().cloned() {
-                Some(begun) => {
-                    // The quorum may need this daemon.
-                    power::await_daemon(host, session, &mut self.key).await?;
-                    if host.has_rebooted() {
-                        rebooted.push((position, begun))
-                    } else {
-                        waiting.push(position)
-                    }
-                }
-                None => {
-                    session.run(&["await_reboot"]).await?;
-                    self.note(position, Some(RebootNote { queued_s: now_s(), begun: None })).await?;
-                    waiting.push(position);
-                }
+            if host.notes.begun_reboot().is_some() {
+                // The quorum may need this daemon.
+                power::await_daemon(host, session, &mut self.key).await?;
+            } else {
+                session.run(&["await_reboot"]).await?;
+                self.note(position, None).await?;
             }
         }
-        for (position, begun) in rebooted {
-            self.finish(position, &begun).await?;
+        for position in plan.to_finish {
+            if let Some(begun) = self.fleet.at(position)?.0.notes.begun_reboot().cloned() {
+                self.finish(position, &begun).await?;
+            }
         }
+        let mut waiting = plan.to_reboot;
         loop {
             let client = &self.connect().await?;
             let next =
@@ -133,7 +135,12 @@ impl Reboots<'_> {
         member.ok_or_else(|| CliError::Failed(format!("{} is no longer in the cluster", host.name())))
     }
 
-    async fn note(&mut self, position: usize, reboot: Option<RebootNote>) -> Result<(), CliError> {
+    async fn note(&mut self, position: usize, begun: Option<BegunReboot>) -> Result<(), CliError> {
+        self.set_note(position, Some(RebootNote { queued_s: now_s(), planned: self.planned.clone(), begun }))
+            .await
+    }
+
+    async fn set_note(&mut self, position: usize, reboot: Option<RebootNote>) -> Result<(), CliError> {
         let (host, session) = self.fleet.at(position)?;
         let notes = Notes { reboot, ..host.notes.clone() };
         write_notes(session, &notes).await?;
@@ -213,7 +220,7 @@ impl Reboots<'_> {
         let running = tasks::running_counts(client).await?;
         let baseline = Baseline { version: None, has_docker, routes };
         let begun = BegunReboot::new(member.availability, baseline, &hosted, &running);
-        self.note(position, Some(RebootNote { queued_s: now_s(), begun: Some(begun.clone()) })).await?;
+        self.note(position, Some(begun.clone())).await?;
         Ok(begun)
     }
 
@@ -227,7 +234,7 @@ impl Reboots<'_> {
         progress(&member.name, "call off the reboot, because a task cannot move");
         end_pause(client, member, begun).await?;
         tasks::take_back(client, member, begun).await?;
-        self.note(position, Some(RebootNote { queued_s: now_s(), begun: None })).await
+        self.note(position, None).await
     }
 
     async fn restart(&mut self, client: &Client, position: usize, member: &Member) -> Result<(), CliError> {
@@ -245,7 +252,7 @@ impl Reboots<'_> {
         let member = &self.member(position, &client.persist(|| cluster::read(client)).await?)?;
         let recovery = self.recover(client, position, member, begun).await;
         recovery.map_err(|error| error.with_help("no further host was rebooted"))?;
-        self.note(position, None).await?;
+        self.set_note(position, None).await?;
         progress(&member.name, "healthy");
         Ok(())
     }
