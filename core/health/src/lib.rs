@@ -46,6 +46,7 @@ mod membership;
 mod merge;
 mod misconfiguration;
 mod reboot;
+mod receivers;
 mod recovery;
 mod report;
 mod restore_gaps;

@@ -1,6 +1,5 @@
 //! A command stores these facts on a host, because a repeated command could no longer observe them.
 
-use crate::reboot::{Fate, HostedTask};
 use crate::version::Version;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -46,23 +45,6 @@ pub struct BegunReboot {
     pub moved: BTreeMap<String, Vec<u32>>,
     /// How many tasks each of its services had in the whole cluster.
     pub running: BTreeMap<String, u32>,
-}
-
-impl BegunReboot {
-    /// `running` has all services.
-    pub fn new(
-        availability: Availability,
-        baseline: Baseline,
-        tasks: &[HostedTask],
-        running: &BTreeMap<String, u32>,
-    ) -> Self {
-        let mut begun = Self { availability, baseline, moved: BTreeMap::new(), running: running.clone() };
-        for task in tasks.iter().filter(|task| task.fate == Fate::Moves) {
-            begun.moved.entry(task.service.clone()).or_default().push(task.slot);
-        }
-        begun.running.retain(|id, _| tasks.iter().any(|task| task.service == *id && task.fate != Fate::Ends));
-        begun
-    }
 }
 
 /// The role and labels of a reinstalled host's former node.

@@ -6,7 +6,7 @@
 use crate::cluster::{Cluster, Member};
 use crate::facts::DockerState;
 use crate::host::{Host, Membership};
-use crate::notes::RebootNote;
+use crate::notes::{Baseline, BegunReboot, RebootNote};
 use crate::outline::{Obstacle, Outline, listed};
 use crate::rolling::{FIX_FIRST, Scope, Turn, access_obstacle};
 use crate::setup::neglect_warnings;
@@ -67,6 +67,23 @@ pub struct Plan {
     pub names: Vec<String>,
     pub needs_unlock_key: bool,
     pub outline: Outline,
+}
+
+impl BegunReboot {
+    /// `running` has all services.
+    pub fn new(
+        availability: Availability,
+        baseline: Baseline,
+        tasks: &[HostedTask],
+        running: &BTreeMap<String, u32>,
+    ) -> Self {
+        let mut begun = Self { availability, baseline, moved: BTreeMap::new(), running: running.clone() };
+        for task in tasks.iter().filter(|task| task.fate == Fate::Moves) {
+            begun.moved.entry(task.service.clone()).or_default().push(task.slot);
+        }
+        begun.running.retain(|id, _| tasks.iter().any(|task| task.service == *id && task.fate != Fate::Ends));
+        begun
+    }
 }
 
 impl Plan {

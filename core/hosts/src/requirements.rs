@@ -85,7 +85,7 @@ fn docker_problems(host: &Host) -> Vec<Problem> {
     }
     if docker.is_snap {
         found.push((
-            "Docker is installed as a snap, which confines it so that it cannot use swarmd's networks and files".into(),
+            "Docker is installed as a snap, whose confinement swarmd does not support".into(),
             "save its volumes, and run `snap remove docker`; swarmctl then installs the system's package",
         ));
     }

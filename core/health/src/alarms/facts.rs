@@ -1,8 +1,8 @@
 //! Reads from the list of problems which subjects of alarms are present, and which are over.
 
-use super::findings::WEBHOOK_FAILS;
 use crate::cluster::{MISSING, SERVICE_UNPLACED, VOLUME_HIDDEN};
 use crate::logins::LOGIN_REJECTED;
+use crate::receivers::WEBHOOK_FAILS;
 use crate::sites::{SiteHealth, SiteState, is_about_service};
 use crate::{ClusterFinding, Finding, PASSING_MS, Severity};
 use alloc::collections::{BTreeMap, BTreeSet};

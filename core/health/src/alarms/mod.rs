@@ -5,7 +5,6 @@
 
 mod clear;
 mod facts;
-mod findings;
 mod raise;
 mod text;
 
@@ -13,7 +12,6 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use facts::Presence;
 pub use facts::{AlarmFacts, FailedRelease, PlannedWork};
-pub(crate) use findings::{dead_monitor, dead_webhook};
 use swarm_model::{Alarm, AlarmRecord, AlarmSubject, AlarmTopic, Message};
 pub use text::{as_delivered, test_message};
 

@@ -12,8 +12,8 @@ mod managers;
 mod releases;
 mod services;
 
-use crate::alarms::{dead_monitor, dead_webhook};
 use crate::reboot::{MAX_REBOOT_MS, advise_waiting, unfinished_reboot};
+use crate::receivers::{dead_monitor, dead_webhook};
 use crate::{Finding, NodeRef};
 pub use addresses::AddressShortage;
 use addresses::full_network;

@@ -1,10 +1,10 @@
-//! Finds what keeps an operator from hearing of problems.
+//! Reports a webhook or a monitor that accepts no calls.
 
 use crate::commands::{set_monitor, set_webhook};
 use crate::{Finding, Severity};
 use alloc::format;
 
-pub(super) const WEBHOOK_FAILS: &str = "notify-failed";
+pub const WEBHOOK_FAILS: &str = "notify-failed";
 
 /// It is broken, so that the monitor misses its ping.
 pub fn dead_webhook(failure: &str) -> Finding {
