@@ -145,8 +145,12 @@ pub(crate) fn web_port_warnings(host: &Host, ports: Ports) -> impl Iterator<Item
 }
 
 fn port_in_use(host: &Host, protocol: Protocol, port: u16) -> Option<String> {
-    let is_ours =
-        |listener: &Listener| listener.program.starts_with("swarmd") || listener.program == "swarmctl";
+    // The reset of a copy removes its daemon's devices.
+    let ours: &[&str] =
+        if host.is_copy { &["swarmctl", "the kernel", "wireguard-go"] } else { &["swarmctl"] };
+    let is_ours = |listener: &Listener| {
+        listener.program.starts_with("swarmd") || ours.contains(&listener.program.as_str())
+    };
     let mut others = host.facts.listeners.iter().filter(|listener| !is_ours(listener));
     let holder = others.find(|listener| listener.protocol == protocol && listener.port == port)?;
     Some(format!("port {port}/{protocol} is in use by {}", holder.program))

@@ -214,7 +214,9 @@ fn flag_decides_about_encryption_only_for_a_new_cluster() {
 
 /// The worker h2, which now has only this address.
 fn readdressed(hosts: &[Host], address: &str) -> Host {
-    let report = format!("address eth1 {address}; swarmd state; swarmd version 0.13.0; firewall ufw");
+    let report = format!(
+        "address eth1 {address}; swarmd state; swarmd version 0.13.0; firewall ufw; listener udp 4789 the kernel"
+    );
     let node = NodeInfo {
         data_path_addr: "10.0.0.2".into(),
         session_manager: String::new(),
