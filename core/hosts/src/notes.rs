@@ -16,7 +16,7 @@ pub struct Notes {
     pub inheritance: Option<Inheritance>,
     /// From before an upgrade restarts the daemon, until that has passed its checks.
     pub baseline: Option<Baseline>,
-    /// From the approval of `host reboot`, until this host has passed its checks.
+    /// From the approval of `host reboot`, until all hosts have passed their checks.
     pub reboot: Option<RebootNote>,
 }
 
@@ -30,8 +30,6 @@ impl Notes {
 pub struct RebootNote {
     /// By the client's clock.
     pub queued_s: u64,
-    /// The names of all hosts in the command's plan. Those without a note are done.
-    pub planned: Vec<String>,
     /// `None` while it is the turn of other hosts.
     pub begun: Option<BegunReboot>,
 }

@@ -1,12 +1,13 @@
 //! Plans `host reboot`.
 //!
-//! The command first leaves a note on each host of its plan, and removes it when that host is done. So a repeated command reboots no host
-//! twice. A host that has begun gets its tasks back even if nobody has named it, but reboots only if it is wanted.
+//! The command first leaves a note on each host of its plan, and removes the notes when all are done. So a repeated command reboots no host
+//! twice, and skips only those that have booted since their note. A host that has begun gets its tasks back even if nobody has named it,
+//! but reboots only if it is wanted.
 
 use crate::cluster::{Cluster, Member};
 use crate::facts::DockerState;
 use crate::host::{Host, Membership};
-use crate::notes::{Baseline, BegunReboot, RebootNote};
+use crate::notes::{Baseline, BegunReboot};
 use crate::outline::{Obstacle, Outline, listed};
 use crate::rolling::{FIX_FIRST, Scope, Turn, access_obstacle};
 use crate::setup::neglect_warnings;
@@ -63,8 +64,6 @@ pub struct Plan {
     /// The positions of the hosts that an interrupted command has left paused, and that do not reboot now. They come first.
     pub to_finish: Vec<usize>,
     pub to_reboot: Vec<usize>,
-    /// For [`crate::RebootNote::planned`].
-    pub names: Vec<String>,
     pub needs_unlock_key: bool,
     pub outline: Outline,
 }
@@ -98,6 +97,14 @@ impl Host {
     pub fn has_rebooted(&self) -> bool {
         self.notes.reboot.is_some() && !self.facts.system.awaits_reboot
     }
+
+    fn has_recent_note(&self, now_s: u64) -> bool {
+        self.notes.reboot.as_ref().is_some_and(|note| now_s.abs_diff(note.queued_s) < QUEUE_LIFETIME_S)
+    }
+
+    fn has_unfinished_reboot(&self, now_s: u64) -> bool {
+        self.notes.begun_reboot().is_some() || (self.has_recent_note(now_s) && !self.has_rebooted())
+    }
 }
 
 pub fn plan(request: &Request<'_>) -> Result<Plan, Vec<Obstacle>> {
@@ -129,12 +136,6 @@ pub fn plan(request: &Request<'_>) -> Result<Plan, Vec<Obstacle>> {
         request.describe_reboot(host, &mut plan);
     }
     let rebooting: Vec<&Host> = due.iter().map(|(_, host)| *host).collect();
-    plan.names = done
-        .iter()
-        .copied()
-        .chain(begun.iter().chain(&rebooting).map(|host| host.name()))
-        .map(String::from)
-        .collect();
     if !done.is_empty() {
         plan.outline
             .warnings
@@ -142,6 +143,15 @@ pub fn plan(request: &Request<'_>) -> Result<Plan, Vec<Obstacle>> {
     }
     plan.outline.warnings.extend(cluster.iter().flat_map(|cluster| request.warnings(&rebooting, cluster)));
     Ok(plan)
+}
+
+/// The positions of the hosts whose notes can go. There are none while an interrupted command may still be continued.
+pub fn spent_notes(hosts: &[Host], now_s: u64) -> Vec<usize> {
+    if hosts.iter().any(|host| host.has_unfinished_reboot(now_s)) {
+        return Vec::new();
+    }
+    let noted = hosts.iter().enumerate().filter(|(_, host)| host.notes.reboot.is_some());
+    noted.map(|(position, _)| position).collect()
 }
 
 /// The IDs of the services, in the order in which they stop. Those of one wave stop together.
@@ -173,22 +183,14 @@ impl Request<'_> {
         self.member_on(host).and_then(|member| self.tasks.get(&member.id)).map_or(&[], Vec::as_slice)
     }
 
-    fn is_unfinished(&self, host: &Host) -> bool {
-        host.notes.reboot.as_ref().is_some_and(|note| {
-            note.begun.is_some()
-                || (!host.has_rebooted() && self.now_s.abs_diff(note.queued_s) < QUEUE_LIFETIME_S)
-        })
-    }
-
     /// The names of the wanted hosts that an interrupted command has rebooted, if this command continues that one.
     fn done_hosts(&self) -> Vec<&str> {
         let included = || self.scope.hosts.iter().filter(|host| self.scope.includes(host));
-        let notes =
-            included().filter(|host| self.is_unfinished(host)).filter_map(|host| host.notes.reboot.as_ref());
-        let is_recent = |note: &&RebootNote| self.now_s.abs_diff(note.queued_s) < QUEUE_LIFETIME_S;
-        let planned: Vec<&String> = notes.filter(is_recent).flat_map(|note| &note.planned).collect();
+        if !included().any(|host| host.has_unfinished_reboot(self.now_s)) {
+            return Vec::new();
+        }
         let is_done =
-            |host: &&Host| !self.is_unfinished(host) && planned.iter().any(|name| *name == host.name());
+            |host: &&Host| host.has_recent_note(self.now_s) && !host.has_unfinished_reboot(self.now_s);
         included().filter(|host| self.is_wanted(host)).filter(is_done).map(Host::name).collect()
     }
 

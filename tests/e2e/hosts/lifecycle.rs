@@ -212,7 +212,14 @@ fn reboot(w: &World, laptop: &Project) -> Result<()> {
         ensure!(notes.contains("a reboot keeps h4 paused"), "{notes}");
         Ok(())
     })?;
+    eventually("a repeated command would skip only h3", || {
+        let warnings = laptop.ctl("host reboot --dry-run")?.stderr;
+        ensure!(warnings.lines().any(|line| line.ends_with("which has rebooted h3")), "{warnings}");
+        Ok(())
+    })?;
     eventually("the reboot is finished", || laptop.ctl(&ctl(commands::reboot_host("h4")))?.ok())?;
+    let plan = laptop.ctl("host reboot --dry-run")?.ok()?;
+    ensure!(plan.lines().filter(|line| line.ends_with(" reboot")).count() == 3, "{plan}");
     laptop.ctl(&command)?.ok()?;
     let of_servers =
         |script| servers.iter().map(|server| server.sh(script)?.ok()).collect::<Result<Vec<_>>>();

@@ -1,7 +1,7 @@
 //! Tests the plans of `host reboot`.
 
 use super::*;
-use crate::reboot::{Fate, HostedTask, Plan, Request, plan, stop_waves};
+use crate::reboot::{Fate, HostedTask, Plan, Request, plan, spent_notes, stop_waves};
 use crate::rolling::Scope;
 use alloc::collections::BTreeMap;
 
@@ -33,11 +33,7 @@ fn task(name: &str, fate: Fate, stop_rank: u32) -> HostedTask {
 
 fn note(host: &mut Host, has_begun: bool, has_rebooted: bool) {
     let begun = BegunReboot::new(Availability::Active, Baseline::default(), &[], &BTreeMap::new());
-    host.notes.reboot = Some(RebootNote {
-        queued_s: NOW_S,
-        planned: ["h1", "h2", "h3"].map(String::from).into(),
-        begun: has_begun.then_some(begun),
-    });
+    host.notes.reboot = Some(RebootNote { queued_s: NOW_S, begun: has_begun.then_some(begun) });
     host.facts.system.awaits_reboot = !has_rebooted;
 }
 
@@ -89,6 +85,7 @@ fn no_host_reboots_if_the_quorum_or_a_task_would_not_come_back() {
 fn repeated_command_reboots_no_host_twice() {
     let (mut hosts, cluster) = cluster(3, 1);
     note(&mut hosts[0], false, false);
+    note(&mut hosts[1], false, true);
     note(&mut hosts[2], true, true);
     let resumed = plan(&request(&hosts, &cluster)).unwrap();
     assert_eq!((resumed.to_finish, resumed.to_reboot), ([2].into(), [3, 0].into()), "h4 was not planned");
@@ -99,6 +96,19 @@ fn repeated_command_reboots_no_host_twice() {
     assert_eq!(steps(&other), ["h3: call off its interrupted reboot, and take its tasks back", "h4: reboot"]);
     hosts[2].notes.reboot = None;
     assert_eq!(plan(&Request { now_s: 2 * NOW_S, ..request(&hosts, &cluster) }).unwrap().to_reboot.len(), 4);
+}
+
+#[test]
+fn only_a_host_that_has_booted_since_its_note_is_done() {
+    let (mut hosts, cluster) = cluster(3, 0);
+    // The reboot of h3 was called off, or the command was interrupted before h3 got its note.
+    note(&mut hosts[0], false, false);
+    note(&mut hosts[1], false, true);
+    assert_eq!(plan(&request(&hosts, &cluster)).unwrap().to_reboot, [2, 0]);
+    assert!(spent_notes(&hosts, NOW_S).is_empty());
+    note(&mut hosts[0], false, true);
+    assert_eq!(spent_notes(&hosts, NOW_S), [0, 1]);
+    assert_eq!(plan(&request(&hosts, &cluster)).unwrap().to_reboot, [1, 2, 0]);
 }
 
 #[test]

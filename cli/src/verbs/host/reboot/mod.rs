@@ -48,17 +48,13 @@ pub async fn run(selection: Selection, args: &HostRebootArgs) -> Result<(), CliE
     if !report::approve(&plan.outline, args.approval).await? || plan.outline.steps.is_empty() {
         return Ok(());
     }
-    let mut reboots = Reboots {
-        fleet,
-        planned: plan.names.clone(),
-        key: UnlockKey::new(args.key_file.as_deref()),
-        is_forced: args.force,
-    };
+    let mut reboots = Reboots { fleet, key: UnlockKey::new(args.key_file.as_deref()), is_forced: args.force };
     if plan.needs_unlock_key {
         reboots.key.get(client.as_ref()).await?;
     }
     let count = plan.to_reboot.len();
     reboots.carry_out(plan).await.map_err(report::resumable)?;
+    reboots.remove_spent_notes().await;
     print(&match count {
         0 => "The interrupted command is finished.\n".into(),
         1 => "1 host is rebooted.\n".into(),
@@ -89,7 +85,6 @@ fn now_s() -> u64 {
 
 struct Reboots<'a> {
     fleet: Fleet,
-    planned: Vec<String>,
     key: UnlockKey<'a>,
     is_forced: bool,
 }
@@ -124,6 +119,15 @@ impl Reboots<'_> {
         }
     }
 
+    /// A failure is only a warning, because repeating the command would reboot the hosts again.
+    async fn remove_spent_notes(&mut self) {
+        for position in reboot::spent_notes(&self.fleet.hosts, now_s()) {
+            if let Err(error) = self.set_note(position, None).await {
+                say(&format!("warning: {}", error.without_help()));
+            }
+        }
+    }
+
     async fn connect(&mut self) -> Result<Client, CliError> {
         self.fleet.refresh().await?;
         eventually(HEALTH_WAIT, async || self.fleet.connect(None).await).await
@@ -136,8 +140,7 @@ impl Reboots<'_> {
     }
 
     async fn note(&mut self, position: usize, begun: Option<BegunReboot>) -> Result<(), CliError> {
-        self.set_note(position, Some(RebootNote { queued_s: now_s(), planned: self.planned.clone(), begun }))
-            .await
+        self.set_note(position, Some(RebootNote { queued_s: now_s(), begun })).await
     }
 
     async fn set_note(&mut self, position: usize, reboot: Option<RebootNote>) -> Result<(), CliError> {
@@ -252,7 +255,10 @@ impl Reboots<'_> {
         let member = &self.member(position, &client.persist(|| cluster::read(client)).await?)?;
         let recovery = self.recover(client, position, member, begun).await;
         recovery.map_err(|error| error.with_help("no further host was rebooted"))?;
-        self.set_note(position, None).await?;
+        match self.fleet.at(position)?.0.has_rebooted() {
+            true => self.note(position, None).await?,
+            false => self.set_note(position, None).await?,
+        }
         progress(&member.name, "healthy");
         Ok(())
     }

@@ -32,6 +32,9 @@ pub async fn reboot(fleet: &mut Fleet, position: usize, staying: &[HostedTask]) 
         _ => await_shutdown(session).await?,
     }
     let session = log_in_after_boot(session).await?;
+    if let Some(host) = fleet.hosts.get_mut(position) {
+        host.facts.system.awaits_reboot = false;
+    }
     fleet.replace_session(position, session).await
 }
 
