@@ -85,7 +85,7 @@ pub use merge::cluster_finding::{new_findings, sort_findings};
 pub use merge::merge;
 pub use merge::unknown::{NotExamined, unfinished};
 pub use misconfiguration::{Misconfiguration, MisconfigurationKind};
-pub use reboot::{MAX_REBOOT_MS, paused_for_reboot_note, reboot_note};
+pub use reboot::{is_reboot_current, paused_for_reboot_note, reboot_note};
 pub use recovery::RestartedTask;
 pub use report::accept_report;
 pub use restore_gaps::RestoreGaps;

@@ -8,8 +8,13 @@ use alloc::vec::Vec;
 use swarm_model::duration::approximate_ms;
 
 /// A reboot explains problems for this long after it was announced.
-pub const MAX_REBOOT_MS: u64 = 10 * 60_000;
+pub(crate) const MAX_REBOOT_MS: u64 = 10 * 60_000;
 const MAX_NAMED: usize = 5;
+
+/// True while an announced reboot explains its host's absence.
+pub fn is_reboot_current(announced_ms: u64, now_ms: u64) -> bool {
+    now_ms.abs_diff(announced_ms) < MAX_REBOOT_MS
+}
 
 /// It is no finding, because the hosts work, and updates are frequent.
 pub fn reboot_note<'a>(hosts: impl Iterator<Item = &'a str>) -> Option<String> {

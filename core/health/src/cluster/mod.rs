@@ -12,7 +12,7 @@ mod managers;
 mod releases;
 mod services;
 
-use crate::reboot::{MAX_REBOOT_MS, advise_waiting, unfinished_reboot};
+use crate::reboot::{advise_waiting, is_reboot_current, unfinished_reboot};
 use crate::receivers::{dead_monitor, dead_webhook};
 use crate::{Finding, NodeRef};
 pub use addresses::AddressShortage;
@@ -333,7 +333,7 @@ impl ClusterReport {
 
 impl ClusterFacts {
     fn explain_by_reboots(&self, findings: &mut [Finding]) {
-        let current = self.reboots.iter().filter(|(_, at_ms)| self.now_ms.abs_diff(*at_ms) < MAX_REBOOT_MS);
+        let current = self.reboots.iter().filter(|(_, at_ms)| is_reboot_current(*at_ms, self.now_ms));
         for (node, _) in current {
             let has_data_there = |service: &&ServiceFacts| matches!(&service.trouble, ServiceTrouble::VolumeLost { host, .. } if *host == node.hostname);
             let waiting: Vec<&String> =

@@ -429,5 +429,5 @@ fn host_that_reboots_is_not_to_be_removed_until_it_is_overdue() {
         lasting(ClusterFacts { nodes: vec![lost.clone()], reboots, ..cluster() }).findings.remove(0).fix
     };
     assert!(fix(NOW_MS).starts_with("Wait until h4 has booted"));
-    assert!(fix(NOW_MS - MAX_REBOOT_MS).contains("node rm"));
+    assert!(fix(NOW_MS - crate::reboot::MAX_REBOOT_MS).contains("node rm"));
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use swarm_health::alarms::{AlarmFacts, FailedRelease, PlannedWork};
 use swarm_health::sites::SiteHealth;
-use swarm_health::{ClusterFinding, MAX_REBOOT_MS};
+use swarm_health::{ClusterFinding, is_reboot_current};
 use swarm_model::{AlarmRecord, AlarmTopic, Node, NodeId, NodeState, ReleaseResult, Service};
 use swarm_os::now_ms;
 use swarm_planner::{count_wanted, down_during_reboot};
@@ -61,7 +61,7 @@ fn ready_time(node: &Node, now_ms: u64) -> Option<(NodeId, u64)> {
 fn planned_work(state: &State, now_ms: u64) -> PlannedWork {
     let name = |service: &Service| service.spec.name.to_string();
     let is_rebooting =
-        |node: &&Node| node.reboot_announced_ms.is_some_and(|at| now_ms.abs_diff(at) < MAX_REBOOT_MS);
+        |node: &&Node| node.reboot_announced_ms.is_some_and(|at| is_reboot_current(at, now_ms));
     let rebooting: BTreeSet<NodeId> = state.nodes().filter(is_rebooting).map(|node| node.id).collect();
     let mut interrupted: BTreeSet<String> =
         down_during_reboot(state, &rebooting).into_iter().map(name).collect();
