@@ -110,7 +110,7 @@ pub struct HostRebootArgs {
     /// Skip the hosts on which no update waits for a reboot
     #[arg(long)]
     pub if_needed: bool,
-    /// Go on even if a task cannot move or would not start again, or a service does not recover
+    /// Continue even if a task cannot move or would not start again, or a service does not recover
     #[arg(long)]
     pub force: bool,
     /// Read the unlock key of locked managers from a file (`-` for stdin) [default: prompt]

@@ -290,7 +290,7 @@ impl Reboots<'_> {
     fn unless_forced(&self, result: Result<(), CliError>) -> Result<(), CliError> {
         match result {
             Err(error) if self.is_forced => say(&format!("warning: {}", error.without_help())),
-            Err(error) => return Err(error.with_help("to go on although it is broken, pass `--force`")),
+            Err(error) => return Err(error.with_help("to continue although it is broken, pass `--force`")),
             Ok(()) => {}
         }
         Ok(())
