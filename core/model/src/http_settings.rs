@@ -53,12 +53,17 @@ impl HttpSettings {
 
     /// `https://shop.example.com/api`, with the port if it is not the scheme's own.
     pub fn url_of(&self, route: &HttpRoute) -> String {
-        let (port, usual) = match route.scheme {
-            Scheme::Http => (self.http_port, 80),
-            Scheme::Https => (self.https_port, 443),
-        };
+        let port = self.port_of(route.scheme);
+        let usual = if route.scheme == Scheme::Http { 80 } else { 443 };
         let port = if port == usual { String::new() } else { format!(":{port}") };
         format!("{}://{}{port}{}", route.scheme, route.host, route.path.trim_end_matches('/'))
+    }
+
+    pub fn port_of(&self, scheme: Scheme) -> u16 {
+        match scheme {
+            Scheme::Http => self.http_port,
+            Scheme::Https => self.https_port,
+        }
     }
 
     /// The error is the message for the user.

@@ -9,6 +9,7 @@
 //! - `socket_mounts.rs`: mounts a socket in a running container
 #![deny(unsafe_op_in_unsafe_fn)]
 
+mod arriving_frame;
 mod bpf_map;
 mod bpf_program;
 mod detached_mount;
@@ -34,6 +35,7 @@ mod tap;
 mod tcp_info;
 mod thread;
 
+pub use arriving_frame::let_frame_arrive;
 pub use bpf_map::{put_entries, read_entries};
 pub use bpf_program::{BpfProgram, load_classifier};
 pub use error::NsError;

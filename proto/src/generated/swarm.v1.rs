@@ -1182,6 +1182,17 @@ pub struct EdgeStatus {
         ::prost::alloc::string::String,
         RecentResults,
     >,
+    /// only for `with_results`; since feature level 13
+    #[prost(message, repeated, tag = "11")]
+    pub entrances: ::prost::alloc::vec::Vec<Entrance>,
+}
+/// An address on the interface of the node's default route, and the routes' ports that the node's own firewall blocks there.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Entrance {
+    #[prost(string, tag = "1")]
+    pub addr: ::prost::alloc::string::String,
+    #[prost(uint32, repeated, tag = "2")]
+    pub blocked_ports: ::prost::alloc::vec::Vec<u32>,
 }
 /// How long ago the last requests for a route's current tasks have ended: those with a 5xx status, and the others.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -82,6 +82,21 @@ fn held_port_and_firewall_are_named() {
 mod slow {
     use super::*;
     use crate::code;
+    use crate::fixes::firewalls::start_firewalld;
+
+    #[test]
+    fn firewalld_on_the_only_server_is_named() {
+        scenario(Setup::hosts(1), |w| {
+            let cluster = Cluster::form(w, 1)?;
+            let h1 = w.host(1);
+            cluster.deploy(&WEB.yaml())?.ok()?;
+            start_firewalld(h1)?;
+            h1.sh("firewall-cmd --add-service=http")?.ok()?;
+            let open = commands::firewalld_accept(Traffic::Tcp(443), &["0.0.0.0/0".parse()?]);
+            Fix::new("route-port-closed", open).clears_finding(h1, h1)?;
+            cluster.wait_until_served(h1)
+        });
+    }
 
     #[test]
     fn renamed_service_keeps_its_route_until_the_successor_works() {

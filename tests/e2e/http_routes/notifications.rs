@@ -39,6 +39,9 @@ fn only_a_url_that_works_is_stored_and_nothing_shows_it() {
 
 mod slow {
     use super::*;
+    use crate::fixes::firewalls::own_directory;
+    use swarm_health::commands::{Direction, Traffic};
+    use swarm_tests::fix::ensure_healthy;
 
     #[test]
     fn outage_is_told_once_despite_a_dead_webhook_and_a_new_leader() {
@@ -67,6 +70,39 @@ mod slow {
             eventually("the monitor is called again", || {
                 (webhook.pings() > pings).then_some(()).context("no ping")
             })
+        });
+    }
+
+    #[test]
+    fn firewall_that_closes_the_only_server_is_told() {
+        scenario(Setup::hosts(1), |w| {
+            let cluster = Cluster::form(w, 1)?;
+            let h1 = w.host(1);
+            let webhook = Webhook::start(w)?;
+            cluster.ctl(&format!("update --notify {0} --ping {0}", webhook.url))?.ok()?;
+            cluster.deploy(&WEB.yaml())?.ok()?;
+            own_directory(h1, "ufw")?;
+            h1.sh("ufw --force enable")?.ok()?;
+            let told = webhook.await_message(&format!("{SHOP} is down.\n"))?;
+            ensure!(told.message.contains("blocks connections to TCP 80 and 443"), "{told:?}");
+            let pings = webhook.pings();
+            ensure!(cluster.site(h1)?.version().is_err(), "the site is not down");
+
+            let everybody = ["0.0.0.0/0".parse()?];
+            let open = |port| commands::ufw_allow(Direction::In, Traffic::Tcp(port), &everybody);
+            Fix::new("route-port-closed", open(80)).run(h1, h1)?;
+            ensure!(cluster.ctl("doctor")?.stdout.starts_with(&format!("Broken: {SHOP} is down. ")));
+            ensure!(webhook.pings() == pings, "the monitor was called during the outage");
+            Fix::new("route-port-closed", open(443)).clears_finding(h1, h1)?;
+            cluster.wait_until_served(h1)?;
+            webhook.await_message(&format!("Resolved: {SHOP} is up again"))?;
+            ensure!(events(&webhook) == ["test", "problem", "resolved"], "{:#?}", webhook.posts());
+
+            // A firewall that admits only an office, and the check.
+            h1.sh("ufw --force reset && ufw allow from 192.0.2.7 && ufw allow from 198.51.100.240/28")?
+                .ok()?;
+            h1.sh("ufw --force enable")?.ok()?;
+            ensure_healthy(h1)
         });
     }
 

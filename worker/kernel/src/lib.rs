@@ -33,6 +33,7 @@ pub use inspect::counters::CounterReader;
 pub use inspect::facts::{
     DataPathSource, FactsWatch, FastPathMode, LinkReader, check_parent, outbound_interfaces,
 };
+pub use inspect::inbound_probe::InboundProbe;
 pub use inspect::interface_addresses::{addresses_in_use, interface_with};
 pub use inspect::inventory::{InterfaceState, interfaces};
 pub use inspect::lookup::{

@@ -1,5 +1,6 @@
 //! Reports on the proxy: whether it serves the routes and reaches their tasks, and how it has responded.
 
+use super::entrances::try_entrances;
 use super::router_namespace;
 use crate::context::WorkerContext;
 use futures::future::join_all;
@@ -29,6 +30,18 @@ pub(crate) async fn check_edge(
     request: &v1::CheckEdge,
     within: Duration,
 ) -> v1::EdgeStatus {
+    let (status, entrances) = tokio::join!(check_proxy(host, request, within), entrances(host, request));
+    v1::EdgeStatus { entrances, ..status }
+}
+
+/// Only a diagnosis asks for them.
+async fn entrances(host: &WorkerContext, request: &v1::CheckEdge) -> Vec<v1::Entrance> {
+    let edge = host.cluster.assignments.read(|assigned| assigned.edge.clone());
+    let Some(edge) = edge.filter(|_| request.with_results) else { return Vec::new() };
+    try_entrances([edge.http_port, edge.https_port]).await
+}
+
+async fn check_proxy(host: &WorkerContext, request: &v1::CheckEdge, within: Duration) -> v1::EdgeStatus {
     let to_connect = CONNECT_DEADLINE.min(within / 2);
     let revision = host.cluster.assignments.revision().unwrap_or_default();
     let has_revision = host.edge.reached(revision, within.saturating_sub(to_connect)).await;
@@ -45,7 +58,14 @@ pub(crate) async fn check_edge(
     let unusable = status.unusable_certificates.into_iter();
     let unusable_certificates =
         unusable.map(|(site, reason)| v1::UnusableCertificate { host: site.to_string(), reason }).collect();
-    v1::EdgeStatus { is_current, error: status.error, unreachable, unusable_certificates, results }
+    v1::EdgeStatus {
+        is_current,
+        error: status.error,
+        unreachable,
+        unusable_certificates,
+        results,
+        entrances: Vec::new(),
+    }
 }
 
 /// Empty unless the request asks for them, and the proxy responds.

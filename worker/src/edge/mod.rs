@@ -6,6 +6,7 @@
 mod busy_tasks;
 mod check;
 mod draining;
+mod entrances;
 mod keeper;
 mod listeners;
 mod process;

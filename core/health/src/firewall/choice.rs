@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn ports_of_routes_open_in_the_firewalls_of_all_hosts() {
-        let fix = chosen(&open_to_everybody(&[80, 443], addr(1)), &[(1, &[Ufw]), (2, &[Nftables])]);
+        let fix = chosen(&open_to_everybody(&[80, 443], &[addr(1)]), &[(1, &[Ufw]), (2, &[Nftables])]);
         let labels = ["(ufw), and `nft", "(nftables)", "(iptables)", "(firewalld)"];
         assert_eq!(labels.map(|label| fix.matches(label).count()), [2, 2, 0, 0], "{fix}");
     }

@@ -66,11 +66,12 @@ pub(crate) fn accept_both_ways(traffic: Traffic, first: (&str, IpAddr), second: 
     fix(&[accept(first, second), accept(second, first)])
 }
 
-/// The fix if clients cannot connect to these TCP ports. The rules have the IP version of `addr`.
-pub(crate) fn open_to_everybody(ports: &[u16], addr: IpAddr) -> String {
-    let everybody = IpNet::new_assert(addr, 0).trunc();
+/// The fix if clients cannot connect to these TCP ports. The rules have the IP versions of `addresses`.
+pub(crate) fn open_to_everybody(ports: &[u16], addresses: &[IpAddr]) -> String {
+    let everybody =
+        IpNet::aggregate(&addresses.iter().map(|addr| IpNet::new_assert(*addr, 0).trunc()).collect());
     let open = |port: &u16| {
-        format!("Open TCP {port} to clients: {}", commands(Direction::In, Traffic::Tcp(*port), &[everybody]))
+        format!("Open TCP {port} to clients: {}", commands(Direction::In, Traffic::Tcp(*port), &everybody))
     };
     ports.iter().map(open).collect::<Vec<_>>().join(". ")
 }

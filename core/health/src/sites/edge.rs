@@ -1,7 +1,7 @@
 //! Finds the problems of edge nodes, which affect all routes.
 
 use super::problem::{Cause, Problem, RouteState, sentence};
-use super::{MAX_NAMED, SiteFacts};
+use super::{Entrance, MAX_NAMED, SiteFacts};
 use crate::{NodeRef, name_some};
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -22,6 +22,8 @@ pub struct EdgeFacts {
     pub report: EdgeReport,
     /// The ports to which the manager could not connect, although the node serves. A deploy does not try.
     pub closed_ports: Vec<u16>,
+    /// Empty for a deploy, and if the node could not try its firewall.
+    pub entrances: Vec<Entrance>,
     /// The hosts whose certificate its proxy has rejected, with the reason.
     pub unusable_certificates: BTreeMap<SiteName, String>,
 }

@@ -1,15 +1,12 @@
 //! Turns the problems of all routes into findings, one for each cause.
 
 use super::problem::{Cause, Problem, RouteState};
-use super::{
-    ConnectFailure, EdgeFacts, FIRST_START_MS, HostFacts, MAX_NAMED, RoutedService, SiteFacts, abridge,
-};
+use super::{ConnectFailure, FIRST_START_MS, MAX_NAMED, RoutedService, SiteFacts, abridge};
 use crate::cluster::{MISSING, QUORUM_LOST};
-use crate::firewall::open_to_everybody;
 use crate::{ClusterFinding, Finding, PASSING_MS, Severity, merge, name_some};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use alloc::vec::Vec;
 use swarm_model::NodeId;
 
@@ -32,8 +29,7 @@ impl SiteFacts {
     /// `others`: the findings about the rest of the cluster. Problems that they explain are left out.
     pub fn findings(mut self, others: &[ClusterFinding]) -> Vec<ClusterFinding> {
         self.forget_explained_silence(others);
-        let closed_on = |edge| closed_ports(edge, self.do_clients_bypass_firewall(edge));
-        let closed: Vec<Finding> = self.edges.iter().filter_map(closed_on).collect();
+        let closed: Vec<Finding> = self.edges.iter().filter_map(|edge| self.closed_port(edge)).collect();
         let of_edges = self.edge_problems();
         let is_edge_broken =
             !closed.is_empty() || of_edges.iter().any(|problem| problem.state >= RouteState::Unreachable);
@@ -69,13 +65,6 @@ impl SiteFacts {
     pub fn patience(&self) -> Patience {
         let new_services = self.services.iter().filter(|service| service.is_new);
         Patience { new_services: new_services.map(|service| service.name.clone()).collect() }
-    }
-
-    /// True if all names work although this node's HTTP port is closed to the manager, as when a firewall admits only a CDN. The check
-    /// of a name says nothing about the HTTPS port.
-    pub(super) fn do_clients_bypass_firewall(&self, edge: &EdgeFacts) -> bool {
-        let works = |host: &HostFacts| host.name_faults.as_ref().is_some_and(Vec::is_empty);
-        edge.closed_ports.contains(&self.settings.http_port) && self.hosts.values().all(works)
     }
 
     /// A task is silent anyway if its node is missing, or has a problem with another node.
@@ -167,23 +156,6 @@ fn impact(cause: Cause, severity: Severity, sites: &str) -> String {
 /// The name of the service that a finding is about.
 fn unhealthy_service(merged: &ClusterFinding) -> Option<&str> {
     merged.finding.code.starts_with("service-").then_some(merged.finding.object.as_str())
-}
-
-fn closed_ports(edge: &EdgeFacts, is_bypassed: bool) -> Option<Finding> {
-    if edge.closed_ports.is_empty() {
-        return None;
-    }
-    let ports: Vec<String> = edge.closed_ports.iter().map(ToString::to_string).collect();
-    let (ports, host) = (ports.join(" and "), &edge.node.hostname);
-    Some(Finding {
-        what: format!("A firewall blocks connections from a manager to TCP {ports} on edge node {host}."),
-        breaks: "Clients and the CA may not reach the routes there. Unlike published ports, these ports obey the host's \
-            firewall."
-            .into(),
-        fix: open_to_everybody(&edge.closed_ports, edge.addr),
-        object: ports,
-        ..Finding::on(&edge.node, "route-port-closed", if is_bypassed { Severity::Risk } else { Severity::Broken })
-    })
 }
 
 fn clear_text_hop(services: &[RoutedService]) -> Option<Finding> {

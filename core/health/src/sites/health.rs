@@ -83,8 +83,8 @@ impl SiteFacts {
             .server_errors(service, route)
             .filter(|_| !service.ready.is_empty() || route.target().is_none());
         let has_server_errors = errors.is_some();
-        let symptoms =
-            of_logins.chain(errors.map(error_symptom)).chain(of_host).chain(of_target).chain(of_edges);
+        let of_route = of_logins.chain(errors.map(error_symptom)).chain(of_host).chain(of_target);
+        let symptoms = of_route.chain(self.firewall_symptom(route)).chain(of_edges);
         // `max_by_key` picks the last of equal states, so each cause is listed after its effects.
         let (state, reason) =
             symptoms.max_by_key(|(state, _)| *state).unwrap_or((SiteState::Up, String::new()));
@@ -124,6 +124,11 @@ impl SiteFacts {
         (if is_closed_everywhere { SiteState::Down } else { SiteState::Degraded }, problem.reason)
     }
 
+    fn firewall_symptom(&self, route: &HttpRoute) -> Option<Symptom> {
+        let port = self.settings.port_of(route.scheme);
+        self.is_locked_out(route).then(|| (SiteState::Down, format!("A firewall blocks TCP {port}.")))
+    }
+
     fn edge_symptom(&self) -> Option<Symptom> {
         let worst = self.edge_problems().into_iter().max_by_key(|problem| problem.state);
         let mut serving = self.edges.iter().filter(|edge| edge.report == EdgeReport::Serves).peekable();
@@ -132,9 +137,7 @@ impl SiteFacts {
                 self.edges.iter().any(|edge| matches!(edge.report, EdgeReport::Behind | EdgeReport::Silent));
             return Some((if might_be_up { SiteState::Unknown } else { SiteState::Down }, worst?.reason));
         }
-        let is_blocked =
-            |edge: &&EdgeFacts| !edge.closed_ports.is_empty() && !self.do_clients_bypass_firewall(edge);
-        if let Some(edge) = serving.find(is_blocked) {
+        if let Some(edge) = serving.find(|edge| self.is_blocked(edge)) {
             let reason = format!("A firewall blocks the ports of edge node {}.", edge.node.hostname);
             return Some((SiteState::Degraded, reason));
         }

@@ -4,6 +4,7 @@
 mod certificate;
 mod edge;
 mod findings;
+mod firewalls;
 mod headline;
 mod health;
 mod login;
@@ -18,6 +19,7 @@ use alloc::vec::Vec;
 pub use certificate::{CertificateFacts, HostFacts, Validity};
 pub use edge::{EdgeFacts, EdgeReport};
 pub use findings::Patience;
+pub use firewalls::{Entrance, neighbor, strangers};
 pub use headline::with_headlines;
 pub(crate) use headline::{down_sentence, explanation};
 pub use health::{SiteHealth, SiteState, unchecked_sites};

@@ -20,7 +20,11 @@ pub struct NameCheck {
 
 /// The last check of each name.
 #[derive(Debug, Clone, Default)]
-pub struct NameChecks(BTreeMap<SiteName, NameCheck>);
+pub struct NameChecks {
+    by_name: BTreeMap<SiteName, NameCheck>,
+    /// As counted at the last update. A server behind a CDN may block its ports for good.
+    blocked_ports: usize,
+}
 
 impl NameChecks {
     /// The names to check now, those that have waited longest first. A check would fail while no edge node serves.
@@ -29,22 +33,24 @@ impl NameChecks {
             return Vec::new();
         }
         // The names decide whether a closed port matters.
-        let has_closed_port = facts.edges.iter().any(|edge| !edge.closed_ports.is_empty());
+        let has_closed_port = facts.edges.iter().any(|edge| !edge.closed_ports.is_empty())
+            || facts.count_blocked_ports() > self.blocked_ports;
         let is_current = |check: &NameCheck| {
             !has_closed_port && check.faults.is_empty() && facts.now_ms.abs_diff(check.at_ms) < RECHECK_MS
         };
         let names = facts.resolvable_hosts().map(|(name, _)| name);
         let mut due: Vec<SiteName> =
-            names.filter(|name| !self.0.get(*name).is_some_and(is_current)).cloned().collect();
-        due.sort_by_key(|name| self.0.get(name).map(|check| check.at_ms));
+            names.filter(|name| !self.by_name.get(*name).is_some_and(is_current)).cloned().collect();
+        due.sort_by_key(|name| self.by_name.get(name).map(|check| check.at_ms));
         due
     }
 
     /// Records new checks, forgets the names that `facts` lacks, and gives the others their last result.
     pub fn update(&mut self, new: BTreeMap<SiteName, NameCheck>, facts: &mut SiteFacts) {
-        self.0.extend(new);
-        self.0.retain(|name, _| facts.hosts.contains_key(name));
-        facts.add_name_checks(&self.0);
+        self.by_name.extend(new);
+        self.by_name.retain(|name, _| facts.hosts.contains_key(name));
+        self.blocked_ports = facts.count_blocked_ports();
+        facts.add_name_checks(&self.by_name);
     }
 }
 

@@ -1,5 +1,6 @@
 //! One reason why a route does not work, or may stop working.
 
+use super::firewalls::PORT_CLOSED;
 use alloc::format;
 use alloc::string::String;
 
@@ -72,7 +73,7 @@ pub(crate) fn is_about_service(code: &str) -> bool {
 }
 
 pub(super) fn is_about_all_sites(code: &str) -> bool {
-    [Cause::NoEdgeNode, Cause::CannotServe].iter().any(|cause| cause.code() == code)
+    [Cause::NoEdgeNode.code(), Cause::CannotServe.code(), PORT_CLOSED].contains(&code)
 }
 
 #[derive(Debug, Clone)]

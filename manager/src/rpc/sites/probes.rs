@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 use swarm_health::sites::{
-    ConnectFailure, EdgeReport, NameCheck, ReadyTask, RequestResult, RoutedService, SiteFacts,
+    ConnectFailure, EdgeReport, Entrance, NameCheck, ReadyTask, RequestResult, RoutedService, SiteFacts,
 };
 use swarm_model::{HttpChallenge, NodeId, Revision, ServiceId, SiteName, is_control_character};
 use swarm_os::now_ms;
@@ -140,6 +140,7 @@ fn add_statuses(facts: &mut SiteFacts, statuses: &BTreeMap<NodeId, v1::EdgeStatu
     for edge in &mut facts.edges {
         let Some(status) = statuses.get(&edge.node.id) else { continue };
         edge.report = report_of(status);
+        edge.entrances = status.entrances.iter().filter_map(entrance).collect();
         for (route, results) in &status.results {
             let all = facts.results.entry(route.clone()).or_default();
             for (ages, is_server_error) in [(&results.error_ages_ms, true), (&results.other_ages_ms, false)] {
@@ -162,6 +163,11 @@ fn add_statuses(facts: &mut SiteFacts, statuses: &BTreeMap<NodeId, v1::EdgeStatu
             task.add_failure(port, failure);
         }
     }
+}
+
+fn entrance(reported: &v1::Entrance) -> Option<Entrance> {
+    let blocked_ports = reported.blocked_ports.iter().filter_map(|port| u16::try_from(*port).ok()).collect();
+    Some(Entrance { addr: reported.addr.parse().ok()?, blocked_ports })
 }
 
 fn report_of(status: &v1::EdgeStatus) -> EdgeReport {

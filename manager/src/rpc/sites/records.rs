@@ -122,6 +122,7 @@ fn edge_facts(node: &Node) -> EdgeFacts {
         addr: node.addr,
         report,
         closed_ports: Vec::new(),
+        entrances: Vec::new(),
         unusable_certificates: BTreeMap::new(),
     }
 }

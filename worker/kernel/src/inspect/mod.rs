@@ -3,6 +3,7 @@
 pub mod address_holders;
 pub mod counters;
 pub mod facts;
+pub mod inbound_probe;
 pub mod interface_addresses;
 pub mod inventory;
 pub mod lookup;

@@ -8,14 +8,14 @@ use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrIn, connect, getsockname, recv, send,
     sendto, setsockopt, socket, sockopt,
 };
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::os::fd::{AsRawFd, OwnedFd};
 use swarm_model::Protocol;
 use swarm_overlay::mesh::{Flow, TARGET_PROBE_MARK, reset_rules};
 
-const SYN: u8 = 0x02;
+pub(crate) const SYN: u8 = 0x02;
 const ACK: u8 = 0x10;
-const TCP: u8 = Protocol::Tcp.number();
+pub(crate) const TCP: u8 = Protocol::Tcp.number();
 /// The source port and flags of each probe. No outgoing connection gets these ports. A firewall may drop the ACK. A full listen queue
 /// or a network policy that is newer than the connection drops the SYN.
 const PROBES: [(u16, u8); 2] = [(1, SYN), (2, ACK)];
@@ -34,7 +34,7 @@ impl TargetProbe {
     }
 
     fn connected(to: SocketAddrV4) -> nix::Result<Self> {
-        let fd = raw_socket(SockProtocol::Tcp)?;
+        let fd = raw_socket(AddressFamily::Inet, SockProtocol::Tcp)?;
         setsockopt(&fd, sockopt::Mark, &TARGET_PROBE_MARK)?;
         // A connected raw socket receives only the segments from that address.
         connect(fd.as_raw_fd(), &SockaddrIn::from(to))?;
@@ -50,7 +50,7 @@ impl TargetProbe {
     pub fn send(&self) -> bool {
         let mut is_sent = false;
         for (port, flags) in PROBES {
-            let probe = segment(SocketAddrV4::new(self.from, port), self.to, flags);
+            let probe = segment((self.from, port).into(), self.to.into(), flags, &[]);
             is_sent |= send(self.fd.as_raw_fd(), &probe, MsgFlags::empty()).is_ok();
         }
         is_sent
@@ -80,21 +80,31 @@ pub fn reset_connections(connections: &[Flow]) -> Result<(), KernelError> {
 fn send_as(from: SocketAddrV4, to: SocketAddrV4, flags: u8) -> nix::Result<()> {
     // The kernel fills in the length, the identifier and the checksum.
     const IP_HEADER: [u8; 12] = [0x45, 0, 0, 0, 0, 0, 0, 0, 64, TCP, 0, 0];
-    let packet = [&IP_HEADER[..], &from.ip().octets(), &to.ip().octets(), &segment(from, to, flags)].concat();
-    let fd = raw_socket(SockProtocol::Raw)?;
+    let segment = segment(from.into(), to.into(), flags, &[]);
+    let packet = [&IP_HEADER[..], &from.ip().octets(), &to.ip().octets(), &segment].concat();
+    let fd = raw_socket(AddressFamily::Inet, SockProtocol::Raw)?;
     sendto(fd.as_raw_fd(), &packet, &SockaddrIn::from(to), MsgFlags::empty()).map(drop)
 }
 
-fn raw_socket(protocol: SockProtocol) -> nix::Result<OwnedFd> {
-    socket(AddressFamily::Inet, SockType::Raw, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, protocol)
+pub(crate) fn raw_socket(family: AddressFamily, protocol: SockProtocol) -> nix::Result<OwnedFd> {
+    socket(family, SockType::Raw, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, protocol)
 }
 
-/// A TCP header whose sequence and acknowledgment numbers are 0.
-fn segment(from: SocketAddrV4, to: SocketAddrV4, flags: u8) -> Vec<u8> {
-    const LENGTH: u8 = 20;
+/// A TCP header whose sequence and acknowledgment numbers are 0. `options` are whole words.
+pub(crate) fn segment(from: SocketAddr, to: SocketAddr, flags: u8, options: &[u8]) -> Vec<u8> {
+    let length = u8::try_from(20 + options.len()).unwrap_or_default();
     let ports = [from.port().to_be_bytes(), to.port().to_be_bytes()].concat();
-    // The ports, both numbers, the length in words, the flags, the window, the checksum and the urgent pointer.
-    let header = |sum: [u8; 2]| [&ports[..], &[0; 8], &[0x50, flags, 0xff, 0xff], &sum, &[0; 2]].concat();
-    let pseudo = [&from.ip().octets()[..], &to.ip().octets(), &[0, TCP, 0, LENGTH], &header([0; 2])].concat();
+    // The length in words, the flags and the window. They lie between both numbers and the checksum.
+    let middle = [(length / 4) << 4, flags, 0xff, 0xff];
+    let header = |sum: [u8; 2]| [&ports[..], &[0; 8], &middle, &sum, &[0; 2], options].concat();
+    // IPv6 orders these fields differently, which does not change their sum.
+    let pseudo = [octets(from.ip()), octets(to.ip()), vec![0, TCP, 0, length], header([0; 2])].concat();
     header(checksum(&pseudo).to_be_bytes())
+}
+
+fn octets(ip: IpAddr) -> Vec<u8> {
+    match ip {
+        IpAddr::V4(ip) => ip.octets().into(),
+        IpAddr::V6(ip) => ip.octets().into(),
+    }
 }
