@@ -92,6 +92,8 @@ mod slow {
             cluster.deploy(&WEB.yaml())?.ok()?;
             start_firewalld(h1)?;
             h1.sh("firewall-cmd --add-service=http")?.ok()?;
+            let deploy = cluster.deploy(&WEB.yaml())?;
+            ensure!(deploy.code == 0 && deploy.stderr.contains("a firewall blocks TCP 443"), "{deploy}");
             let open = commands::firewalld_accept(Traffic::Tcp(443), &["0.0.0.0/0".parse()?]);
             Fix::new("route-port-closed", open).clears_finding(h1, h1)?;
             cluster.wait_until_served(h1)

@@ -99,7 +99,7 @@ mod slow {
             ensure!(events(&webhook) == ["test", "problem", "resolved"], "{:#?}", webhook.posts());
 
             // A firewall that admits only an office, and the check.
-            h1.sh("ufw --force reset && ufw allow from 192.0.2.7 && ufw allow from 198.51.100.240/28")?
+            h1.sh("ufw --force reset && ufw allow from 192.0.2.7 && ufw allow from 198.51.100.192/26")?
                 .ok()?;
             h1.sh("ufw --force enable")?.ok()?;
             ensure_healthy(h1)

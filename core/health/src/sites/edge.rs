@@ -22,7 +22,7 @@ pub struct EdgeFacts {
     pub report: EdgeReport,
     /// The ports to which the manager could not connect, although the node serves. A deploy does not try.
     pub closed_ports: Vec<u16>,
-    /// Empty for a deploy, and if the node could not try its firewall.
+    /// Empty if the node has not tried its firewall.
     pub entrances: Vec<Entrance>,
     /// The hosts whose certificate its proxy has rejected, with the reason.
     pub unusable_certificates: BTreeMap<SiteName, String>,

@@ -3,7 +3,9 @@
 //! There are two tests. A manager connects to each edge node, which meets every firewall between them, but none on the manager's own
 //! host. And each edge node tries its own firewall in the name of a stranger.
 
+use super::problem::Problem;
 use super::{EdgeFacts, HostFacts, SiteFacts};
+use crate::commands::examine;
 use crate::firewall::open_to_everybody;
 use crate::{Finding, Severity};
 use alloc::collections::BTreeSet;
@@ -17,8 +19,8 @@ use swarm_model::{HttpRoute, SiteName, is_localhost, is_public};
 pub(super) const PORT_CLOSED: &str = "route-port-closed";
 /// They are reserved for documentation, so no real client has them.
 const STRANGERS: [IpNet; 2] = [
-    IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(198, 51, 100, 240)), 28),
-    IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0x5a, 0, 0, 0, 0, 0)), 124),
+    IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(198, 51, 100, 192)), 26),
+    IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0x5a, 0, 0, 0, 0, 0)), 122),
 ];
 
 /// An address of an edge node on the interface of its default route.
@@ -48,6 +50,16 @@ impl SiteFacts {
     /// True if at least some visitors cannot connect to this node.
     pub(super) fn is_blocked(&self, edge: &EdgeFacts) -> bool {
         self.closed_port(edge).is_some_and(|finding| finding.severity == Severity::Broken)
+    }
+
+    /// For a deploy. It is only a warning, because the release is not at fault.
+    pub(super) fn firewall_warning(&self, route: &HttpRoute) -> Option<Problem> {
+        let port = self.settings.port_of(route.scheme);
+        let reason = format!(
+            "Visitors cannot connect, because a firewall blocks TCP {port}. `{}` has the fix.",
+            examine()
+        );
+        self.is_locked_out(route).then(|| Problem::warning(reason))
     }
 
     /// True if no visitor can connect to the route's port.

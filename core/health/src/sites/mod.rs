@@ -79,8 +79,14 @@ impl SiteFacts {
             let (of_host, of_target) = (self.host_problems(&route.host), service.problems(route));
             let is_ordering = of_host.iter().any(|problem| problem.state == RouteState::Pending);
             let of_login = self.logins.problems(route);
-            let problems: Vec<&Problem> =
-                of_edges.iter().chain(&of_host).chain(&of_target).chain(&of_login).collect();
+            let of_firewall = self.firewall_warning(route);
+            let problems: Vec<&Problem> = of_edges
+                .iter()
+                .chain(&of_host)
+                .chain(&of_target)
+                .chain(&of_login)
+                .chain(&of_firewall)
+                .collect();
             let status = status(self.settings.url_of(route), service, &problems);
             statuses.push(RouteStatus {
                 is_ordering,
@@ -91,12 +97,16 @@ impl SiteFacts {
         statuses
     }
 
+    pub fn do_all_routes_work(&self) -> bool {
+        self.route_statuses().iter().all(|status| status.state == RouteState::Works)
+    }
+
     /// The hosts whose names a deploy has to check now. A check may take seconds, so those that can only add a warning wait until
     /// the deploy has nothing else to wait for.
     pub fn names_to_check(&self) -> Vec<SiteName> {
-        let works = self.route_statuses().iter().all(|status| status.state == RouteState::Works);
+        let works = self.do_all_routes_work();
         let is_needed = |host: &HostFacts| match works {
-            true => !matches!(host.certificate, CertificateFacts::Acme(_)),
+            true => !matches!(host.certificate, CertificateFacts::Acme(_)) || self.count_blocked_ports() > 0,
             false => self.waits_for_name(host),
         };
         self.resolvable_hosts().filter(|(_, host)| is_needed(host)).map(|(name, _)| name.clone()).collect()

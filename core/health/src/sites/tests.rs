@@ -473,6 +473,8 @@ fn own_firewall_counts_where_the_visitors_arrive() {
         let expected: &[&str] = if state == Up { &[] } else { &["route-port-closed"] };
         assert_eq!(state_of(&facts), state, "{case}");
         assert_eq!(codes(&facts), expected, "{case}");
+        let warns = first(&facts).warnings.iter().any(|warning| warning.contains("firewall blocks TCP 443"));
+        assert_eq!(warns, state == Down, "{case}");
     };
     check("open", [&[], &[]], &[V4, V6], &[], Up);
     check("ufw enable", [BOTH, BOTH], &[V4], &[], Down);
@@ -494,7 +496,7 @@ fn site_behind_a_closed_firewall_has_a_headline_and_a_fix_for_both_ip_versions()
     let finding = with_headlines(&facts.clone().findings(&[]), &facts.site_health()).remove(0).finding;
     let what = "are down. The firewall of edge node h1 blocks connections to TCP 80 and 443.";
     assert!(finding.what.ends_with(what), "{finding:?}");
-    for part in ["0.0.0.0/0", "::/0", "198.51.100.240/28 and 2001:db8:5a::/124"] {
+    for part in ["0.0.0.0/0", "::/0", "198.51.100.192/26 and 2001:db8:5a::/122"] {
         assert!(finding.fix.contains(part), "{finding:?}");
     }
 }

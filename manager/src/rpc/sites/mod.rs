@@ -6,7 +6,7 @@ mod records;
 use crate::rpc::ManagerContext;
 use parking_lot::Mutex;
 pub use probes::current_edge_nodes;
-use probes::{Occasion, ask_edge_nodes, check_names, try_ports};
+use probes::{Occasion, ask_edge_nodes, check_names, try_firewalls, try_ports};
 pub use records::read_certificates;
 use records::read_facts;
 use std::collections::BTreeSet;
@@ -20,6 +20,9 @@ pub async fn facts_for_deploy(ctx: &ManagerContext, services: &BTreeSet<ServiceI
     // The revision is read after the facts, so a node that has it also has their routes and certificates.
     let revision = ctx.replica.read(|state| state.revision());
     ask_edge_nodes(ctx, services, Occasion::Deploy(revision), &mut facts).await;
+    if facts.do_all_routes_work() {
+        try_firewalls(ctx, &mut facts).await;
+    }
     let names = facts.names_to_check();
     let checks = check_names(ctx, names, facts.settings.http_port).await;
     facts.add_name_checks(&checks);

@@ -29,6 +29,8 @@ const ALL_NAMES: Limits = Limits { concurrent: 64, total: Duration::from_secs(6)
 const MAX_ROUTINE_CALLERS: usize = 5;
 /// A node's error is repeated for each route.
 const MAX_ERROR_CHARS: usize = 300;
+const WITHOUT_TASKS: v1::CheckEdge =
+    v1::CheckEdge { skips_tasks: true, with_results: true, services: Vec::new() };
 
 struct Limits {
     concurrent: usize,
@@ -61,13 +63,12 @@ pub(super) async fn ask_edge_nodes(
     let services = services.iter().map(ToString::to_string).collect();
     // A deploy does not judge the results of requests.
     let with_tasks = v1::CheckEdge { services, with_results: revision.is_none(), skips_tasks: false };
-    let without_tasks = v1::CheckEdge { skips_tasks: true, with_results: true, services: Vec::new() };
     let connected = facts.edges.iter().filter(|edge| edge.report != EdgeReport::Down);
     let mut callers: Vec<NodeId> = connected.map(|edge| edge.node.id).collect();
     let mut statuses = BTreeMap::new();
     // Only a node that serves can judge the tasks, so the callers are chosen from a first round.
     if occasion == Occasion::Routine && callers.len() > MAX_ROUTINE_CALLERS {
-        statuses = ask_all(ctx, &callers, None, &without_tasks).await;
+        statuses = ask_all(ctx, &callers, None, &WITHOUT_TASKS).await;
         callers = serving(&statuses).take(MAX_ROUTINE_CALLERS).collect();
     }
     let of_callers = ask_all(ctx, &callers, revision, &with_tasks).await;
@@ -75,6 +76,16 @@ pub(super) async fn ask_edge_nodes(
     statuses.retain(|node, _| !callers.contains(node));
     statuses.extend(of_callers);
     add_statuses(facts, &statuses);
+}
+
+/// Has the nodes that serve try their own firewalls, which [`ask_edge_nodes`] leaves out for a deploy.
+pub(super) async fn try_firewalls(ctx: &ManagerContext, facts: &mut SiteFacts) {
+    let serving = facts.edges.iter().filter(|edge| edge.report == EdgeReport::Serves);
+    let nodes: Vec<NodeId> = serving.map(|edge| edge.node.id).collect();
+    let statuses = ask_all(ctx, &nodes, None, &WITHOUT_TASKS).await;
+    for edge in &mut facts.edges {
+        edge.entrances = statuses.get(&edge.node.id).map(entrances).unwrap_or_default();
+    }
 }
 
 async fn ask_all(
@@ -140,7 +151,7 @@ fn add_statuses(facts: &mut SiteFacts, statuses: &BTreeMap<NodeId, v1::EdgeStatu
     for edge in &mut facts.edges {
         let Some(status) = statuses.get(&edge.node.id) else { continue };
         edge.report = report_of(status);
-        edge.entrances = status.entrances.iter().filter_map(entrance).collect();
+        edge.entrances = entrances(status);
         for (route, results) in &status.results {
             let all = facts.results.entry(route.clone()).or_default();
             for (ages, is_server_error) in [(&results.error_ages_ms, true), (&results.other_ages_ms, false)] {
@@ -163,6 +174,10 @@ fn add_statuses(facts: &mut SiteFacts, statuses: &BTreeMap<NodeId, v1::EdgeStatu
             task.add_failure(port, failure);
         }
     }
+}
+
+fn entrances(status: &v1::EdgeStatus) -> Vec<Entrance> {
+    status.entrances.iter().filter_map(entrance).collect()
 }
 
 fn entrance(reported: &v1::Entrance) -> Option<Entrance> {
