@@ -87,10 +87,10 @@ mod slow {
     #[test]
     fn firewalld_on_the_only_server_is_named() {
         scenario(Setup::hosts(1), |w| {
-            let cluster = Cluster::form(w, 1)?;
             let h1 = w.host(1);
-            cluster.deploy(&WEB.yaml())?.ok()?;
+            // Before Docker, whose rules it would remove.
             start_firewalld(h1)?;
+            let cluster = Cluster::form(w, 1)?;
             h1.sh("firewall-cmd --add-service=http")?.ok()?;
             let deploy = cluster.deploy(&WEB.yaml())?;
             ensure!(deploy.code == 0 && deploy.stderr.contains("a firewall blocks TCP 443"), "{deploy}");
