@@ -1,7 +1,7 @@
 //! Decides whether a firewall keeps visitors from the ports of the routes.
 //!
 //! There are two tests. A manager connects to each edge node, which meets every firewall between them, but none on the manager's own
-//! host. And each edge node tries its own firewall in the name of a stranger.
+//! host. And each edge node tries its own firewall in the name of an outside client.
 
 use super::problem::Problem;
 use super::{EdgeFacts, HostFacts, SiteFacts};
@@ -18,7 +18,7 @@ use swarm_model::{HttpRoute, SiteName, is_localhost, is_public};
 
 pub(super) const PORT_CLOSED: &str = "route-port-closed";
 /// They are reserved for documentation, so no real client has them.
-const STRANGERS: [IpNet; 2] = [
+const OUTSIDE_CLIENTS: [IpNet; 2] = [
     IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(198, 51, 100, 192)), 26),
     IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0x5a, 0, 0, 0, 0, 0)), 122),
 ];
@@ -27,13 +27,13 @@ const STRANGERS: [IpNet; 2] = [
 #[derive(Debug, Clone)]
 pub struct Entrance {
     pub addr: IpAddr,
-    /// The node's own firewall admits neither a stranger nor a [`neighbor`] to these.
+    /// The node's own firewall admits neither an outside client nor a [`neighbor`] to these.
     pub blocked_ports: BTreeSet<u16>,
 }
 
 /// One of each IP version. They take turns, so that a limit of connections per client does not block them.
-pub fn strangers(round: u8) -> [IpAddr; 2] {
-    STRANGERS.map(|subnet| subnet.hosts().cycle().nth(round.into()).unwrap_or(subnet.addr()))
+pub fn outside_clients(round: u8) -> [IpAddr; 2] {
+    OUTSIDE_CLIENTS.map(|subnet| subnet.hosts().cycle().nth(round.into()).unwrap_or(subnet.addr()))
 }
 
 /// A site on a private network may be meant for that network only. The network's own address stands for its machines.
@@ -54,12 +54,14 @@ impl SiteFacts {
 
     /// For a deploy. It is only a warning, because the release is not at fault.
     pub(super) fn firewall_warning(&self, route: &HttpRoute) -> Option<Problem> {
+        if !self.is_locked_out(route) {
+            return None;
+        }
         let port = self.settings.port_of(route.scheme);
-        let reason = format!(
+        Some(Problem::warning(format!(
             "Visitors cannot connect, because a firewall blocks TCP {port}. `{}` has the fix.",
             examine()
-        );
-        self.is_locked_out(route).then(|| Problem::warning(reason))
+        )))
     }
 
     /// True if no visitor can connect to the route's port.
@@ -72,7 +74,7 @@ impl SiteFacts {
             entrances.any(|entrance| entrance.addr == *addr && is_blocked(entrance))
         };
         let blocks_all = |edge: &EdgeFacts| {
-            self.closed_to_visitors(edge).is_some() && edge.entrances.iter().all(is_blocked)
+            self.blocking_entrances(edge).next().is_some() && edge.entrances.iter().all(is_blocked)
         };
         let is_name_blocked = !host.addresses.is_empty() && host.addresses.iter().all(blocks);
         // Behind NAT, the name has none of the nodes' addresses.
@@ -86,13 +88,13 @@ impl SiteFacts {
     }
 
     fn closed_to_visitors(&self, edge: &EdgeFacts) -> Option<Finding> {
-        let entrances = self.entrances_of_visitors(edge);
-        let blocking = || entrances.iter().filter(|entrance| !entrance.blocked_ports.is_empty());
-        let ports: BTreeSet<u16> = blocking().flat_map(|entrance| entrance.blocked_ports.clone()).collect();
+        let blocking: Vec<&Entrance> = self.blocking_entrances(edge).collect();
+        let ports: BTreeSet<u16> =
+            blocking.iter().flat_map(|entrance| entrance.blocked_ports.clone()).collect();
         let ports = Vec::from_iter(ports);
-        let addresses: Vec<IpAddr> = blocking().map(|entrance| entrance.addr).collect();
+        let addresses: Vec<IpAddr> = blocking.iter().map(|entrance| entrance.addr).collect();
         let object = list(&ports)?;
-        let [ipv4, ipv6] = STRANGERS;
+        let [ipv4, ipv6] = OUTSIDE_CLIENTS;
         Some(Finding {
             what: format!("The firewall of edge node {} blocks connections to TCP {object}.", edge.node.hostname),
             breaks: "Clients and the CA cannot reach the routes there. Unlike published ports, these ports obey the host's \
@@ -105,6 +107,10 @@ impl SiteFacts {
             object,
             ..Finding::on(&edge.node, PORT_CLOSED, Severity::Broken)
         })
+    }
+
+    fn blocking_entrances<'e>(&self, edge: &'e EdgeFacts) -> impl Iterator<Item = &'e Entrance> {
+        self.entrances_of_visitors(edge).into_iter().filter(|entrance| !entrance.blocked_ports.is_empty())
     }
 
     /// The entrances that names point to. If there are none, visitors come through NAT, or else through a CDN, a tunnel or a VPN.

@@ -19,7 +19,7 @@ use alloc::vec::Vec;
 pub use certificate::{CertificateFacts, HostFacts, Validity};
 pub use edge::{EdgeFacts, EdgeReport};
 pub use findings::Patience;
-pub use firewalls::{Entrance, neighbor, strangers};
+pub use firewalls::{Entrance, neighbor, outside_clients};
 pub use headline::with_headlines;
 pub(crate) use headline::{down_sentence, explanation};
 pub use health::{SiteHealth, SiteState, unchecked_sites};

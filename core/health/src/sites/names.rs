@@ -22,7 +22,7 @@ pub struct NameCheck {
 #[derive(Debug, Clone, Default)]
 pub struct NameChecks {
     by_name: BTreeMap<SiteName, NameCheck>,
-    /// As counted at the last update. A server behind a CDN may block its ports for good.
+    /// As counted at the last update. A server behind a CDN may block its ports permanently.
     blocked_ports: usize,
 }
 

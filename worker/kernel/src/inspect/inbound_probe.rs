@@ -2,7 +2,7 @@
 //!
 //! A connection to the host's own address cannot tell, because it arrives on the loopback interface, which firewalls trust. So a SYN is
 //! made to arrive on the real interface. A raw socket sees it only if it has passed all rules. Its frame is a broadcast, which TCP
-//! ignores and ICMP does not answer: the listener sees nothing, and nothing goes to the sender's address.
+//! ignores and ICMP does not answer: the listener sees nothing, and only a rule that rejects with a TCP reset responds.
 
 use super::lookup::{RouteTo, outgoing};
 use crate::KernelError;
