@@ -99,7 +99,7 @@ async fn deployed(routes: &str) -> Daemon {
 async fn unchanged_deploy_reports_a_pending_route_without_waiting() {
     let daemon = deployed("'shop.example.com:8000'").await;
     let routes = vec![check(URL, RouteState::Pending, "ordering")];
-    daemon.set_route_checks(vec![v1::CheckRoutesResponse { routes, terms: String::new() }]);
+    daemon.set_route_checks(vec![v1::CheckRoutesResponse { routes, ..Default::default() }]);
     let outcome = daemon.run(DEPLOY).await;
     assert!(outcome.code == 0 && outcome.err.contains("does not work yet: ordering"), "{outcome:?}");
     assert_eq!(daemon.count_asked("CheckRoutesRequest"), 1);
@@ -110,7 +110,7 @@ async fn failed_route_is_a_warning_after_the_others_are_printed() {
     let daemon = deployed("'shop.example.com:8000'").await;
     let routes =
         vec![check("https://a.test", RouteState::Failed, "no address"), check(URL, RouteState::Works, "")];
-    daemon.set_route_checks(vec![v1::CheckRoutesResponse { routes, terms: String::new() }]);
+    daemon.set_route_checks(vec![v1::CheckRoutesResponse { routes, ..Default::default() }]);
     let outcome = daemon.run(DEPLOY).await;
     assert!(outcome.code == 0 && outcome.out.ends_with(&format!("shop_web   {URL}\n")), "{outcome:?}");
     let warning =

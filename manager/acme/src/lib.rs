@@ -21,4 +21,4 @@ pub use account::{Ca, CaSession};
 pub use certificate::{CertificateInfo, PemError, read_certificate};
 pub use error::{CaError, CaErrorKind};
 pub use https::ping::{check_outside_url, ping, post};
-pub use site_check::{SiteFault, check_site, fetch_challenge};
+pub use site_check::{SiteFault, check_site, fetch_challenge, resolve_site};

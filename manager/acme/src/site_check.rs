@@ -50,7 +50,7 @@ pub async fn check_site(
     http_port: u16,
     challenge: &HttpChallenge,
 ) -> (Vec<IpAddr>, Vec<SiteFault>) {
-    let all = match resolve(host).await {
+    let all = match resolve_site(host).await {
         Ok(addresses) => Vec::from_iter(addresses),
         Err(reason) => return (Vec::new(), vec![SiteFault::NoAddress { host: host.clone(), reason }]),
     };
@@ -61,7 +61,8 @@ pub async fn check_site(
     (all, faults)
 }
 
-async fn resolve(host: &SiteName) -> Result<BTreeSet<IpAddr>, String> {
+/// The error is the resolver's reason.
+pub async fn resolve_site(host: &SiteName) -> Result<BTreeSet<IpAddr>, String> {
     let found = timeout(RESOLVE_DEADLINE, lookup_host((host.as_str(), 0))).await;
     let found = found.map_err(|_| "the DNS query timed out".to_owned())?.map_err(|e| e.to_string())?;
     Ok(found.map(|address| address.ip()).collect())

@@ -919,6 +919,91 @@ pub mod blobs_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeRef {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub hostname: ::prost::alloc::string::String,
+}
+/// core/health/src/finding.rs describes the fields.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Finding {
+    #[prost(string, tag = "1")]
+    pub code: ::prost::alloc::string::String,
+    #[prost(enumeration = "Severity", tag = "2")]
+    pub severity: i32,
+    /// absent: the whole cluster has the problem
+    #[prost(message, optional, tag = "3")]
+    pub node: ::core::option::Option<NodeRef>,
+    /// only for problems between two nodes
+    #[prost(message, optional, tag = "4")]
+    pub other: ::core::option::Option<NodeRef>,
+    /// may be empty
+    #[prost(string, tag = "5")]
+    pub object: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub what: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub breaks: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub cure: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "9")]
+    pub since_ms: u64,
+    /// Only in lists of the whole cluster: further nodes with this problem. If there is an `other`, each of them has it with
+    /// `node`.
+    #[prost(message, repeated, tag = "10")]
+    pub also: ::prost::alloc::vec::Vec<NodeRef>,
+    /// The last log lines of a service's failed container, or the error of its start. Only in ExamineResponse, and only for callers
+    /// that may read logs.
+    #[prost(string, tag = "11")]
+    pub details: ::prost::alloc::string::String,
+}
+/// The caller connects to the sites, because the cluster cannot see a firewall in front of itself.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OutsideCheck {
+    /// by IP address and port: the sentence that says that it cannot be reached
+    #[prost(btree_map = "string, string", tag = "1")]
+    pub addresses: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// applies if an address fails; its `what` is to be made of their sentences
+    #[prost(message, optional, tag = "2")]
+    pub finding: ::core::option::Option<Finding>,
+    /// what is not checked if the caller is not outside
+    #[prost(string, tag = "3")]
+    pub subject: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Severity {
+    Unspecified = 0,
+    Broken = 1,
+    Risk = 2,
+}
+impl Severity {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SEVERITY_UNSPECIFIED",
+            Self::Broken => "SEVERITY_BROKEN",
+            Self::Risk => "SEVERITY_RISK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SEVERITY_UNSPECIFIED" => Some(Self::Unspecified),
+            "SEVERITY_BROKEN" => Some(Self::Broken),
+            "SEVERITY_RISK" => Some(Self::Risk),
+            _ => None,
+        }
+    }
+}
 /// core/model/src/http_settings.rs describes the fields.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HttpSettings {
@@ -1000,6 +1085,9 @@ pub struct CheckRoutesResponse {
     /// URL of the CA's terms, while the first certificate of one of these hosts is ordered; else empty
     #[prost(string, tag = "2")]
     pub terms: ::prost::alloc::string::String,
+    /// as in ExamineResponse
+    #[prost(message, optional, tag = "3")]
+    pub outside_check: ::core::option::Option<OutsideCheck>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RouteCheck {
@@ -3711,46 +3799,6 @@ pub struct PacketCounters {
     #[prost(uint64, tag = "3")]
     pub dropped: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct NodeRef {
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub hostname: ::prost::alloc::string::String,
-}
-/// core/health/src/finding.rs describes the fields.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Finding {
-    #[prost(string, tag = "1")]
-    pub code: ::prost::alloc::string::String,
-    #[prost(enumeration = "Severity", tag = "2")]
-    pub severity: i32,
-    /// absent: the whole cluster has the problem
-    #[prost(message, optional, tag = "3")]
-    pub node: ::core::option::Option<NodeRef>,
-    /// only for problems between two nodes
-    #[prost(message, optional, tag = "4")]
-    pub other: ::core::option::Option<NodeRef>,
-    /// may be empty
-    #[prost(string, tag = "5")]
-    pub object: ::prost::alloc::string::String,
-    #[prost(string, tag = "6")]
-    pub what: ::prost::alloc::string::String,
-    #[prost(string, tag = "7")]
-    pub breaks: ::prost::alloc::string::String,
-    #[prost(string, tag = "8")]
-    pub cure: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "9")]
-    pub since_ms: u64,
-    /// Only in lists of the whole cluster: further nodes with this problem. If there is an `other`, each of them has it with
-    /// `node`.
-    #[prost(message, repeated, tag = "10")]
-    pub also: ::prost::alloc::vec::Vec<NodeRef>,
-    /// The last log lines of a service's failed container, or the error of its start. Only in ExamineResponse, and only for callers
-    /// that may read logs.
-    #[prost(string, tag = "11")]
-    pub details: ::prost::alloc::string::String,
-}
 /// Whether a route works, according to a manager's last check.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SiteHealth {
@@ -4090,35 +4138,6 @@ pub struct TextFile {
     pub name: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub text: ::prost::alloc::string::String,
-}
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum Severity {
-    Unspecified = 0,
-    Broken = 1,
-    Risk = 2,
-}
-impl Severity {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "SEVERITY_UNSPECIFIED",
-            Self::Broken => "SEVERITY_BROKEN",
-            Self::Risk => "SEVERITY_RISK",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "SEVERITY_UNSPECIFIED" => Some(Self::Unspecified),
-            "SEVERITY_BROKEN" => Some(Self::Broken),
-            "SEVERITY_RISK" => Some(Self::Risk),
-            _ => None,
-        }
-    }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -7202,6 +7221,9 @@ pub struct ExamineResponse {
     /// as in GetClusterResponse; since feature level 12
     #[prost(string, repeated, tag = "4")]
     pub unchecked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// absent: there is nothing to try; since feature level 13
+    #[prost(message, optional, tag = "5")]
+    pub outside_check: ::core::option::Option<OutsideCheck>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AskNodeRequest {

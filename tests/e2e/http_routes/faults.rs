@@ -83,6 +83,46 @@ mod slow {
     use super::*;
     use crate::code;
     use crate::fixes::firewalls::start_firewalld;
+    use swarm_tests::project::Project;
+
+    /// It is on the interface of the first host.
+    const SERVER_ADDRESS: &str = "203.0.113.10";
+
+    #[test]
+    fn providers_firewall_is_found_from_the_users_computer() {
+        scenario(Setup::hosts(2), |w| {
+            let cluster = Cluster::form(w, 1)?;
+            let h1 = w.host(1);
+            let laptop = Project::new(w.host(2), w.dir(), "shop")?.connect(h1, "anna --role admin")?;
+            let route = format!("ip route add {SERVER_ADDRESS} via {}", h1.ip);
+            h1.sh(&format!("ip addr add {SERVER_ADDRESS}/32 dev eth0"))?.ok()?;
+            w.wire.sh(&route)?.ok()?;
+            laptop.host.sh(&route)?.ok()?;
+            cluster.ca.set_addresses(SHOP, &[SERVER_ADDRESS])?;
+            let rule =
+                format!("type filter hook forward priority 0; ip daddr {SERVER_ADDRESS} tcp dport 443 drop;");
+            w.wire.sh(&format!("nft 'table bridge provider {{ chain c {{ {rule} }}; }}'"))?.ok()?;
+
+            let deploy = cluster.write_stack("shop", &WEB.yaml())?;
+            let problem = format!("This computer cannot connect to {SHOP} at {SERVER_ADDRESS}:443.");
+            let warned = laptop.ctl(&deploy)?;
+            ensure!(warned.code == 0 && warned.stderr.matches(&problem).count() == 1, "{warned}");
+            let found = laptop.ctl("doctor")?;
+            ensure!(found.code == code::FAILED && found.stdout.contains(&problem), "{found}");
+            let inside = h1.ctl("doctor")?;
+            ensure!(
+                inside.stderr.contains(&format!("Not checked: whether {SHOP} can be reached")),
+                "{inside}"
+            );
+
+            w.wire.sh("nft delete table bridge provider")?.ok()?;
+            let quiet = laptop.ctl(&deploy)?;
+            ensure!(quiet.code == 0 && !quiet.stderr.contains("cannot connect"), "{quiet}");
+            let healthy = laptop.ctl("doctor")?;
+            ensure!(healthy.code == 0 && !healthy.stderr.contains("Not checked"), "{healthy}");
+            Ok(())
+        });
+    }
 
     #[test]
     fn firewalld_on_the_only_server_is_named() {

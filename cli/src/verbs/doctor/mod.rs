@@ -13,6 +13,7 @@ use crate::render::info::is_manager;
 use crate::stdio::{print, say};
 use crate::verbs::node::resolve;
 use crate::verbs::output::Output;
+use crate::verbs::route::outside::{self, Verdict};
 use bundle::{Bundle, describe};
 use std::path::Path;
 use swarm_proto::v1::{self, answer, question};
@@ -121,7 +122,12 @@ async fn examine(client: &Client, references: Vec<String>) -> Result<Examination
             return examine_host(client, info).await;
         }
     }
-    let examined = call(client.control().examine(v1::ExamineRequest { references })).await?;
+    let mut examined = call(client.control().examine(v1::ExamineRequest { references })).await?;
+    match outside::check(client, examined.outside_check).await {
+        Verdict::Passed => {}
+        Verdict::Failed(finding) => examined.findings.push(*finding),
+        Verdict::Unchecked(subject) => examined.unchecked.push(subject),
+    }
     let scope = match examined.examined {
         1 => "1 node".to_owned(),
         count => format!("{count} nodes"),

@@ -1,6 +1,7 @@
 //! Commands about HTTP routes.
 
 mod logs;
+pub mod outside;
 mod progress;
 pub mod wait;
 

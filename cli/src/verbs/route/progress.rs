@@ -212,8 +212,11 @@ mod tests {
     fn each_line_is_printed_once() {
         let mut progress = Progress::default();
         let warned = |state| v1::RouteCheck { warnings: vec!["not encrypted".into()], ..route(state) };
-        let response =
-            |state| v1::CheckRoutesResponse { routes: vec![warned(state)], terms: "ca.test".into() };
+        let response = |state| v1::CheckRoutesResponse {
+            routes: vec![warned(state)],
+            terms: "ca.test".into(),
+            outside_check: None,
+        };
         assert_eq!(
             [Pending, Pending, Works].map(|state| progress.new_lines(&response(state)).len()),
             [3, 0, 1]

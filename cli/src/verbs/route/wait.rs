@@ -1,5 +1,6 @@
 //! Waits after a rollout until the routes of its services work, and prints their URLs.
 
+use super::outside::{self, Verdict};
 use super::progress::{Line, Progress};
 use crate::client::Client;
 use crate::error::{CliError, exit};
@@ -20,7 +21,9 @@ pub async fn until_routes_work(
     services: Vec<String>,
     is_quiet: bool,
 ) -> Result<(), CliError> {
-    wait(client, services, &[], Progress::default(), is_quiet).await
+    let check = wait(client, services, &[], Progress::default(), is_quiet).await?;
+    warn_if_unreachable(client, check).await;
+    Ok(())
 }
 
 /// Also fails unless every edge node confirms the logins of these services.
@@ -29,7 +32,7 @@ pub async fn until_routes_and_logins_work(
     names: Vec<String>,
     is_quiet: bool,
 ) -> Result<(), CliError> {
-    wait(client, names, &[], Progress::awaiting_logins(), is_quiet).await
+    wait(client, names, &[], Progress::awaiting_logins(), is_quiet).await.map(drop)
 }
 
 /// Waits for the routes of the services that the plan has changed, and for certificates that are being ordered. Only reports on the rest.
@@ -40,25 +43,38 @@ pub async fn until_planned_routes_work(client: &Client, stack: &Stack, plan: &Pl
     };
     let routed = stack.services.iter().filter(|service| service.has_routes());
     let (changed, kept): (Vec<_>, Vec<_>) = routed.map(|service| service.name.clone()).partition(is_changed);
-    wait(client, changed.clone(), &changed, Progress::default(), false).await?;
-    wait(client, kept.clone(), &kept, Progress::without_wait(), false).await
+    let of_changed = wait(client, changed.clone(), &changed, Progress::default(), false).await?;
+    let of_kept = wait(client, kept.clone(), &kept, Progress::without_wait(), false).await?;
+    warn_if_unreachable(client, of_changed.into_iter().chain(of_kept)).await;
+    Ok(())
 }
 
-/// `required` has the names of the services that must have routes. If `is_quiet`, the URLs are not printed.
+/// It is only a warning, because the release is not at fault. The checks mostly share their addresses, so one failure is enough.
+async fn warn_if_unreachable(client: &Client, checks: impl IntoIterator<Item = v1::OutsideCheck>) {
+    for check in checks {
+        if let Verdict::Failed(finding) = outside::check(client, Some(check)).await {
+            say(&format!("warning: {} {}", finding.what, finding.breaks));
+            return say(&format!("help: {}", finding.cure));
+        }
+    }
+}
+
+/// `required` has the names of the services that must have routes. If `is_quiet`, the URLs are not printed. Returns the check that
+/// remains for this computer.
 async fn wait(
     client: &Client,
     services: Vec<String>,
     required: &[String],
     mut progress: Progress,
     is_quiet: bool,
-) -> Result<(), CliError> {
+) -> Result<Option<v1::OutsideCheck>, CliError> {
     // An empty list would select all services of the cluster.
     if services.is_empty() {
-        return Ok(());
+        return Ok(None);
     }
     if is_scheduling_paused(client).await? {
         say("note: the routes were not checked, because scheduling is paused");
-        return Ok(());
+        return Ok(None);
     }
     let request = v1::CheckRoutesRequest { services };
     let send = move |request| async move { client.control().check_routes(request).await };
@@ -74,7 +90,7 @@ async fn wait(
             }
         }
         if progress.is_over(&response.routes, poller.waited()) {
-            return finish(&progress, &response.routes);
+            return finish(&progress, &response.routes).map(|()| response.outside_check);
         }
         poller.pause().await;
     }

@@ -43,7 +43,7 @@ pub struct HostFacts {
     pub certificate: CertificateFacts,
     /// Why the name does not resolve to this cluster, one sentence for each address. `None` if it was not checked.
     pub name_faults: Option<Vec<String>>,
-    /// Empty if the name was not checked.
+    /// Empty if the name was not resolved.
     pub addresses: Vec<IpAddr>,
 }
 

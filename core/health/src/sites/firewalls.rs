@@ -1,13 +1,13 @@
 //! Decides whether a firewall keeps visitors from the ports of the routes.
 //!
-//! There are two tests. A manager connects to each edge node, which meets every firewall between them, but none on the manager's own
-//! host. And each edge node tries its own firewall in the name of an outside client.
+//! The cluster has two tests. A manager connects to each edge node, which meets every firewall between them, but none on the manager's
+//! own host. And each edge node tries its own firewall in the name of an outside client. `outside.rs` covers what lies in front of both.
 
 use super::problem::Problem;
-use super::{EdgeFacts, HostFacts, SiteFacts};
+use super::{EdgeFacts, EdgeReport, HostFacts, MAX_NAMED, SiteFacts};
 use crate::commands::examine;
 use crate::firewall::open_to_everybody;
-use crate::{Finding, Severity};
+use crate::{Finding, Severity, name_some};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -85,6 +85,16 @@ impl SiteFacts {
     /// Also those that no visitor needs.
     pub(super) fn count_blocked_ports(&self) -> usize {
         self.edges.iter().flat_map(|edge| &edge.entrances).map(|entrance| entrance.blocked_ports.len()).sum()
+    }
+
+    /// Names the nodes that could not try their own firewall, as in `the firewall of host1`. Without a public site, they need no way in
+    /// from outside.
+    pub(super) fn untried_firewalls(&self) -> Option<String> {
+        let has_public_site = self.hosts.values().flat_map(|host| &host.addresses).any(|ip| is_public(*ip));
+        let is_untried = |edge: &&EdgeFacts| edge.report == EdgeReport::Serves && edge.entrances.is_empty();
+        let untried = self.edges.iter().filter(is_untried).map(|edge| edge.node.hostname.as_str());
+        let hosts = name_some(untried, MAX_NAMED);
+        (has_public_site && !hosts.is_empty()).then(|| format!("the firewall of {hosts}"))
     }
 
     fn closed_to_visitors(&self, edge: &EdgeFacts) -> Option<Finding> {

@@ -114,7 +114,12 @@ impl SiteFacts {
             .filter(|service| service.is_new && service.ready.is_empty() && service.wanted > 0);
         let starting = name_some(starting.map(|service| service.name.as_str()), MAX_NAMED);
         let starting = (!starting.is_empty()).then(|| format!("the sites of {starting} (still starting)"));
-        proxies.into_iter().chain(starting).chain(self.unchecked_names()).collect()
+        proxies
+            .into_iter()
+            .chain(starting)
+            .chain(self.unchecked_names())
+            .chain(self.untried_firewalls())
+            .collect()
     }
 
     fn login_symptom(&self, route: &HttpRoute, problem: Problem) -> Symptom {

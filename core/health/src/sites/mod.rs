@@ -9,6 +9,7 @@ mod headline;
 mod health;
 mod login;
 mod names;
+mod outside;
 mod problem;
 mod server_errors;
 mod target;
@@ -25,6 +26,7 @@ pub(crate) use headline::{down_sentence, explanation};
 pub use health::{SiteHealth, SiteState, unchecked_sites};
 pub use login::LoginFacts;
 pub use names::{NameCheck, NameChecks};
+pub use outside::OutsideCheck;
 use problem::Problem;
 pub use problem::RouteState;
 pub(crate) use problem::{is_about_service, is_fault_of_program};
@@ -110,6 +112,13 @@ impl SiteFacts {
             false => self.waits_for_name(host),
         };
         self.resolvable_hosts().filter(|(_, host)| is_needed(host)).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// The hosts whose addresses [`Self::outside_check`] still lacks when a deploy has nothing else to wait for.
+    pub fn names_to_resolve(&self) -> Vec<SiteName> {
+        let works = self.do_all_routes_work();
+        let unchecked = self.resolvable_hosts().filter(|(_, host)| works && host.name_faults.is_none());
+        unchecked.map(|(name, _)| name.clone()).collect()
     }
 
     /// All hosts except wildcards, which have no address.

@@ -3,7 +3,7 @@
 use crate::access::Authorized;
 use crate::rpc::ManagerContext;
 use crate::rpc::failure::refusal;
-use crate::rpc::sites::facts_for_deploy;
+use crate::rpc::sites::{facts_for_deploy, outside_check};
 use std::collections::BTreeSet;
 use swarm_health::sites::{RouteState, RouteStatus, SiteFacts};
 use swarm_model::{Purpose, RELEASE_RUNS_LEVEL, Service, ServiceId, Task};
@@ -24,6 +24,7 @@ pub async fn check(
     Ok(v1::CheckRoutesResponse {
         routes: facts.route_statuses().into_iter().map(|status| route_check(status, &probed)).collect(),
         terms: ctx.replica.read(|state| terms(state, &facts)).unwrap_or_default(),
+        outside_check: outside_check(&facts),
     })
 }
 

@@ -9,6 +9,7 @@ use crate::rpc::health::{Probe, choose_firewall_commands, host_loss_notes};
 use crate::rpc::node_requests::{AskFailed, ask};
 use crate::rpc::restore_notes::restore_notes;
 use crate::rpc::service_notes::service_notes;
+use crate::rpc::sites::outside_check;
 use crate::rpc::unhealthy_releases::release_notes;
 use crate::rpc::unhealthy_services::details_of_failure;
 use futures::StreamExt;
@@ -94,6 +95,7 @@ pub async fn examine(
     if wanted.is_empty() {
         notes.extend(ctx.replica.read(|state| host_loss_notes(state, probe.sites.as_ref(), now_ms())));
     }
+    let outside_check = probe.sites.as_ref().filter(|_| wanted.is_empty()).and_then(outside_check);
     ctx.health.complete(ctx, &mut findings, probe, wanted.is_empty());
     choose_firewall_commands(ctx, &mut findings).await;
     for (why, mut nodes) in not_possible {
@@ -112,7 +114,7 @@ pub async fn examine(
     if sees_details {
         ctx.replica.read(|state| findings.iter_mut().for_each(|finding| add_details(state, finding)));
     }
-    Ok(v1::ExamineResponse { findings, examined, notes, unchecked })
+    Ok(v1::ExamineResponse { findings, examined, notes, unchecked, outside_check })
 }
 
 /// The responses of the nodes, and what follows from them.

@@ -6,12 +6,13 @@ mod records;
 use crate::rpc::ManagerContext;
 use parking_lot::Mutex;
 pub use probes::current_edge_nodes;
-use probes::{Occasion, ask_edge_nodes, check_names, try_firewalls, try_ports};
+use probes::{Occasion, ask_edge_nodes, check_names, resolve_names, try_firewalls, try_ports};
 pub use records::read_certificates;
 use records::read_facts;
 use std::collections::BTreeSet;
-use swarm_health::sites::{NameChecks, SiteFacts, SiteHealth};
+use swarm_health::sites::{NameChecks, OutsideCheck, SiteFacts, SiteHealth};
 use swarm_model::{Node, ServiceId, SiteName};
+use swarm_proto::v1;
 use swarm_state::State;
 
 /// Gathers only the facts that decide the status of these services' routes, because a deploy polls.
@@ -26,6 +27,7 @@ pub async fn facts_for_deploy(ctx: &ManagerContext, services: &BTreeSet<ServiceI
     let names = facts.names_to_check();
     let checks = check_names(ctx, names, facts.settings.http_port).await;
     facts.add_name_checks(&checks);
+    resolve_names(&mut facts).await;
     facts
 }
 
@@ -50,6 +52,13 @@ pub async fn routine_facts(ctx: &ManagerContext, known: &Mutex<NameChecks>) -> O
     let checks = check_names(ctx, names, facts.settings.http_port).await;
     known.lock().update(checks, &mut facts);
     Some(facts)
+}
+
+pub fn outside_check(facts: &SiteFacts) -> Option<v1::OutsideCheck> {
+    let OutsideCheck { addresses, finding, subject } = facts.outside_check()?;
+    let addresses =
+        addresses.into_iter().map(|(address, sentence)| (address.to_string(), sentence)).collect();
+    Some(v1::OutsideCheck { addresses, finding: Some((&finding).into()), subject })
 }
 
 /// All routes, as they are listed before their first check.

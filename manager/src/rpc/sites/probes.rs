@@ -6,7 +6,7 @@ use crate::rpc::node_requests::ask;
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use swarm_health::sites::{
     ConnectFailure, EdgeReport, Entrance, NameCheck, ReadyTask, RequestResult, RoutedService, SiteFacts,
@@ -242,4 +242,17 @@ pub(super) async fn check_names(
 async fn check_name(name: SiteName, http_port: u16, challenge: &HttpChallenge) -> (SiteName, NameCheck) {
     let (addresses, faults) = swarm_acme::check_site(&name, http_port, challenge).await;
     (name, NameCheck { at_ms: now_ms(), addresses, faults: faults.iter().map(ToString::to_string).collect() })
+}
+
+/// Gives the hosts their addresses, without a request to them.
+pub(super) async fn resolve_names(facts: &mut SiteFacts) {
+    let lookups: Vec<_> = facts.names_to_resolve().into_iter().map(resolve_name).collect();
+    for (name, addresses) in run_probes(lookups, ALL_NAMES).await {
+        facts.hosts.entry(name).and_modify(|host| host.addresses = addresses);
+    }
+}
+
+async fn resolve_name(name: SiteName) -> (SiteName, Vec<IpAddr>) {
+    let addresses = swarm_acme::resolve_site(&name).await.unwrap_or_default();
+    (name, Vec::from_iter(addresses))
 }

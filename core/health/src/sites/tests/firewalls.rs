@@ -1,7 +1,8 @@
-//! Closed ports of routes, as a manager and the edge nodes find them.
+//! Closed ports of routes, as a manager, the edge nodes and the user's computer find them.
 
 use super::*;
 use SiteState::{Degraded, Down, Up};
+use alloc::string::ToString;
 
 const V4: &str = "192.0.2.1";
 const V6: &str = "2001:db8::1";
@@ -89,6 +90,40 @@ fn names_are_checked_once_when_a_node_begins_to_block_a_port() {
         assert_eq!(checks.due(&facts).len(), due, "{blocked_ports:?}");
         checks
             .update([(host(), NameCheck { at_ms: facts.now_ms, ..NameCheck::default() })].into(), &mut facts);
+    }
+}
+
+#[test]
+fn untried_firewall_of_a_public_site_is_named_as_unchecked() {
+    assert_eq!(single_server(&[], &[V4], &[]).unchecked_parts(), ["the firewall of h1"]);
+    assert!(single_server(&[], &["10.0.0.1"], &[]).unchecked_parts().is_empty());
+    assert!(single_server(&[entrance(V4, &[])], &[V4], &[]).unchecked_parts().is_empty());
+}
+
+fn outside_addresses(facts: &SiteFacts) -> Vec<String> {
+    let addresses = facts.outside_check().into_iter().flat_map(|check| check.addresses.into_keys());
+    addresses.map(|address| address.to_string()).collect()
+}
+
+#[test]
+fn outside_check_has_the_public_addresses_that_visitors_need() {
+    let open = |addresses| single_server(&[entrance(V4, &[])], addresses, &[]);
+    let mut facts = open(&[V4, OTHER, V6]);
+    assert_eq!(outside_addresses(&facts), ["192.0.2.1:443", "203.0.113.1:443"]);
+    facts.settings.https_port = 8443;
+    assert_eq!(outside_addresses(&facts), ["192.0.2.1:8443"], "the other one may be a load balancer");
+    assert_eq!(outside_addresses(&open(&[V6])), ["[2001:db8::1]:443"]);
+    assert!(open(&["10.0.0.1", "100.64.0.1"]).outside_check().is_none());
+}
+
+#[test]
+fn outside_check_is_left_out_if_the_cluster_knows_a_cause() {
+    let mut held = single_server(&[], &[V4], &[]);
+    held.edges[0].report = EdgeReport::CannotServe("the port is held".into());
+    let own_firewall = single_server(&[entrance(V4, BOTH)], &[V4], &[]);
+    let wrong_name = single_server(&[], &[OTHER], &["no response"]);
+    for facts in [held, own_firewall, wrong_name] {
+        assert!(facts.outside_check().is_none(), "{facts:?}");
     }
 }
 

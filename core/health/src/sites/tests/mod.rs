@@ -361,6 +361,7 @@ fn name_is_checked_last_and_only_warns() {
     assert!(facts.names_to_check().is_empty());
     let proven = ordered(SiteCertificate { issued: issued(TODAY + 80), ..SiteCertificate::new(host()) });
     assert!(proven.names_to_check().is_empty());
+    assert_eq!(proven.names_to_resolve(), [host()]);
 }
 
 #[test]
