@@ -962,7 +962,7 @@ pub struct Finding {
 /// The caller connects to the sites, because the cluster cannot see a firewall in front of itself.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct OutsideCheck {
-    /// by IP address and port: the sentence that says that it cannot be reached
+    /// by HOST:PORT: the sentence that says that it cannot be reached
     #[prost(btree_map = "string, string", tag = "1")]
     pub addresses: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,

@@ -109,11 +109,11 @@ mod slow {
             ensure!(warned.code == 0 && warned.stderr.matches(&problem).count() == 1, "{warned}");
             let found = laptop.ctl("doctor")?;
             ensure!(found.code == code::FAILED && found.stdout.contains(&problem), "{found}");
-            let inside = h1.ctl("doctor")?;
-            ensure!(
-                inside.stderr.contains(&format!("Not checked: whether {SHOP} can be reached")),
-                "{inside}"
-            );
+            let on_server = Project::new(h1, w.dir(), "inside")?.connect(h1, "otto --role admin")?;
+            let unchecked = format!("Not checked: whether {SHOP} can be reached");
+            for inside in [h1.ctl("doctor")?, on_server.ctl("doctor")?] {
+                ensure!(inside.stderr.contains(&unchecked), "{inside}");
+            }
 
             w.wire.sh("nft delete table bridge provider")?.ok()?;
             let quiet = laptop.ctl(&deploy)?;

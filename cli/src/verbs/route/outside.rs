@@ -6,12 +6,13 @@ use futures::future::join_all;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
+use swarm_model::is_public;
 use swarm_proto::v1;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
 /// Long enough for two lost packets.
-const CONNECT_DEADLINE: Duration = Duration::from_secs(4);
+const DEADLINE: Duration = Duration::from_secs(4);
 const MAX_SENTENCES: usize = 3;
 
 #[derive(Debug, PartialEq)]
@@ -40,13 +41,19 @@ pub async fn check(client: &Client, check: Option<v1::OutsideCheck>) -> Verdict 
 }
 
 async fn connect(address: &str) -> Attempt {
-    let Ok(address) = address.parse::<SocketAddr>() else { return Attempt::SaysNothing };
-    let result = timeout(CONNECT_DEADLINE, TcpStream::connect(address)).await;
+    let Some(address) = resolve(address).await else { return Attempt::SaysNothing };
+    let result = timeout(DEADLINE, TcpStream::connect(address)).await;
     match result.unwrap_or_else(|elapsed| Err(elapsed.into())).and_then(|stream| stream.local_addr()) {
         Ok(local) if local.ip() != address.ip() => Attempt::Connected,
         Err(error) if is_sign_of_firewall(error.kind()) && !uses_proxy() => Attempt::Blocked,
         _ => Attempt::SaysNothing,
     }
+}
+
+/// Prefers IPv4, as the cluster does.
+async fn resolve(address: &str) -> Option<SocketAddr> {
+    let found = timeout(DEADLINE, lookup_host(address)).await.ok()?.ok()?;
+    found.filter(|found| is_public(found.ip())).min_by_key(SocketAddr::is_ipv6)
 }
 
 fn is_sign_of_firewall(error: ErrorKind) -> bool {
@@ -97,8 +104,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connection_to_this_computer_says_nothing() {
+    async fn name_that_leads_to_this_computer_says_nothing() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        assert!(connect(&listener.local_addr().unwrap().to_string()).await == SaysNothing);
+        let port = listener.local_addr().unwrap().port();
+        drop(listener);
+        assert!(connect(&format!("localhost:{port}")).await == SaysNothing);
     }
 }

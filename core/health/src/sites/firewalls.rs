@@ -156,9 +156,14 @@ impl SiteFacts {
     }
 }
 
-/// True if the name works for visitors as it does for the manager. `/etc/hosts` often maps a server's own name to a loopback address.
+/// True if the name works for visitors as it does for the manager.
 fn is_way_in(name: &SiteName, host: &HostFacts) -> bool {
-    works(host) && (is_localhost(name.as_str()) || !host.addresses.iter().any(IpAddr::is_loopback))
+    works(host) && !has_hidden_addresses(name, host)
+}
+
+/// `/etc/hosts` often maps a server's own name to a loopback address.
+pub(super) fn has_hidden_addresses(name: &SiteName, host: &HostFacts) -> bool {
+    !is_localhost(name.as_str()) && host.addresses.iter().any(IpAddr::is_loopback)
 }
 
 fn works(host: &HostFacts) -> bool {

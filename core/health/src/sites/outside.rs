@@ -3,12 +3,13 @@
 //! A provider's firewall never sees what a server sends to itself, and usually admits the other nodes. So `swarmctl` connects from the
 //! user's computer. The result is true only for that computer, and stays out of the cluster's list of problems.
 
+use super::firewalls::has_hidden_addresses;
 use super::{EdgeFacts, EdgeReport, HostFacts, MAX_NAMED, SiteFacts};
 use crate::commands::examine;
 use crate::{Finding, Severity, name_some};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use swarm_model::{HttpRoute, HttpSettings, is_public};
@@ -18,8 +19,8 @@ const MAX_ADDRESSES: usize = 32;
 
 #[derive(Debug, Clone)]
 pub struct OutsideCheck {
-    /// Each with the sentence that says that it cannot be reached.
-    pub addresses: BTreeMap<SocketAddr, String>,
+    /// By `HOST:PORT`: the sentence that says that it cannot be reached. The host is a name if the manager cannot resolve it as visitors do.
+    pub addresses: BTreeMap<String, String>,
     /// Its `what` consists of the sentences of the addresses that fail.
     pub finding: Finding,
     /// What remains unchecked if the caller cannot connect from outside.
@@ -34,7 +35,7 @@ impl SiteFacts {
         if self.edges.is_empty() || !self.edges.iter().all(accepts) {
             return None;
         }
-        let mut names: BTreeMap<SocketAddr, BTreeSet<&str>> = BTreeMap::new();
+        let mut names: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
         for (_, route) in self.routes() {
             for address in self.public_addresses(route) {
                 names.entry(address).or_default().insert(route.host.as_str());
@@ -53,10 +54,13 @@ impl SiteFacts {
         })
     }
 
-    fn public_addresses(&self, route: &HttpRoute) -> Vec<SocketAddr> {
+    fn public_addresses(&self, route: &HttpRoute) -> Vec<String> {
         let has_no_fault = |host: &&HostFacts| host.name_faults.as_ref().is_none_or(Vec::is_empty);
         let Some(host) = self.hosts.get(&route.host).filter(has_no_fault) else { return Vec::new() };
         let port = self.settings.port_of(route.scheme);
+        if has_hidden_addresses(&route.host, host) {
+            return Vec::from([format!("{}:{port}", route.host)]);
+        }
         // A load balancer may forward the usual port to another one.
         let is_usual_port = port == HttpSettings::default().port_of(route.scheme);
         // Clients fall back to IPv4, and the user's own IPv6 may be broken.
@@ -64,7 +68,7 @@ impl SiteFacts {
         let public = host.addresses.iter().filter(|ip| is_public(**ip) && ip.is_ipv4() == has_ipv4);
         public
             .filter(|ip| is_usual_port || self.is_of_edge(**ip))
-            .map(|ip| SocketAddr::new(*ip, port))
+            .map(|ip| SocketAddr::new(*ip, port).to_string())
             .collect()
     }
 
@@ -75,9 +79,10 @@ impl SiteFacts {
     }
 }
 
-fn with_sentence((address, names): (SocketAddr, BTreeSet<&str>)) -> (SocketAddr, String) {
+fn with_sentence((address, names): (String, BTreeSet<&str>)) -> (String, String) {
     let names = name_some(names.into_iter(), MAX_NAMED);
-    (address, format!("This computer cannot connect to {names} at {address}."))
+    let sentence = format!("This computer cannot connect to {names} at {address}.");
+    (address, sentence)
 }
 
 /// Only a risk, because the user's own network may be at fault.

@@ -56,8 +56,6 @@ pub async fn routine_facts(ctx: &ManagerContext, known: &Mutex<NameChecks>) -> O
 
 pub fn outside_check(facts: &SiteFacts) -> Option<v1::OutsideCheck> {
     let OutsideCheck { addresses, finding, subject } = facts.outside_check()?;
-    let addresses =
-        addresses.into_iter().map(|(address, sentence)| (address.to_string(), sentence)).collect();
     Some(v1::OutsideCheck { addresses, finding: Some((&finding).into()), subject })
 }
 

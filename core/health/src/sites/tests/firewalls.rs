@@ -2,7 +2,6 @@
 
 use super::*;
 use SiteState::{Degraded, Down, Up};
-use alloc::string::ToString;
 
 const V4: &str = "192.0.2.1";
 const V6: &str = "2001:db8::1";
@@ -101,8 +100,7 @@ fn untried_firewall_of_a_public_site_is_named_as_unchecked() {
 }
 
 fn outside_addresses(facts: &SiteFacts) -> Vec<String> {
-    let addresses = facts.outside_check().into_iter().flat_map(|check| check.addresses.into_keys());
-    addresses.map(|address| address.to_string()).collect()
+    facts.outside_check().into_iter().flat_map(|check| check.addresses.into_keys()).collect()
 }
 
 #[test]
@@ -113,6 +111,7 @@ fn outside_check_has_the_public_addresses_that_visitors_need() {
     facts.settings.https_port = 8443;
     assert_eq!(outside_addresses(&facts), ["192.0.2.1:8443"], "the other one may be a load balancer");
     assert_eq!(outside_addresses(&open(&[V6])), ["[2001:db8::1]:443"]);
+    assert_eq!(outside_addresses(&open(&["127.0.1.1"])), [format!("{}:443", host())]);
     assert!(open(&["10.0.0.1", "100.64.0.1"]).outside_check().is_none());
 }
 
