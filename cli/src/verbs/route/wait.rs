@@ -32,7 +32,9 @@ pub async fn until_routes_and_logins_work(
     names: Vec<String>,
     is_quiet: bool,
 ) -> Result<(), CliError> {
-    wait(client, names, &[], Progress::awaiting_logins(), is_quiet).await.map(drop)
+    let check = wait(client, names, &[], Progress::awaiting_logins(), is_quiet).await?;
+    warn_if_unreachable(client, check).await;
+    Ok(())
 }
 
 /// Waits for the routes of the services that the plan has changed, and for certificates that are being ordered. Only reports on the rest.

@@ -90,7 +90,7 @@ impl SiteFacts {
     /// Names the nodes that could not try their own firewall, as in `the firewall of host1`. Without a public site, they need no way in
     /// from outside.
     pub(super) fn untried_firewalls(&self) -> Option<String> {
-        let has_public_site = self.hosts.values().flat_map(|host| &host.addresses).any(|ip| is_public(*ip));
+        let has_public_site = self.hosts.iter().any(|(name, host)| may_be_public(name, host));
         let is_untried = |edge: &&EdgeFacts| edge.report == EdgeReport::Serves && edge.entrances.is_empty();
         let untried = self.edges.iter().filter(is_untried).map(|edge| edge.node.hostname.as_str());
         let hosts = name_some(untried, MAX_NAMED);
@@ -159,6 +159,10 @@ impl SiteFacts {
 /// True if the name works for visitors as it does for the manager.
 fn is_way_in(name: &SiteName, host: &HostFacts) -> bool {
     works(host) && !has_hidden_addresses(name, host)
+}
+
+fn may_be_public(name: &SiteName, host: &HostFacts) -> bool {
+    host.addresses.iter().any(|ip| is_public(*ip)) || has_hidden_addresses(name, host)
 }
 
 /// `/etc/hosts` often maps a server's own name to a loopback address.

@@ -21,9 +21,9 @@ const MAX_ADDRESSES: usize = 32;
 pub struct OutsideCheck {
     /// By `HOST:PORT`: the sentence that says that it cannot be reached. The host is a name if the manager cannot resolve it as visitors do.
     pub addresses: BTreeMap<String, String>,
-    /// Its `what` consists of the sentences of the addresses that fail.
+    /// The caller reports this if a connection fails, and fills `what` with the sentences from `addresses`.
     pub finding: Finding,
-    /// What remains unchecked if the caller cannot connect from outside.
+    /// `doctor` prints this after "Not checked:" if it cannot make the attempt.
     pub subject: String,
 }
 

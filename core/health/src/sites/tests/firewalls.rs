@@ -95,6 +95,7 @@ fn names_are_checked_once_when_a_node_begins_to_block_a_port() {
 #[test]
 fn untried_firewall_of_a_public_site_is_named_as_unchecked() {
     assert_eq!(single_server(&[], &[V4], &[]).unchecked_parts(), ["the firewall of h1"]);
+    assert_eq!(single_server(&[], &["127.0.1.1"], &[]).unchecked_parts(), ["the firewall of h1"]);
     assert!(single_server(&[], &["10.0.0.1"], &[]).unchecked_parts().is_empty());
     assert!(single_server(&[entrance(V4, &[])], &[V4], &[]).unchecked_parts().is_empty());
 }
