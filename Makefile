@@ -181,9 +181,9 @@ soak: full-packages ## let a random operator run a site under faults: make soak 
 planted: packages ## add known bugs, which the tests must find: make planted BUGS="stale-read disorder" (root)
 	$(WITH_DOCKER) scripts/planted.sh $(BUGS)
 
-bench: full-packages bench-packages ## compare with Docker, etcd and other proxies, and update BENCHMARKS.md; ONLY="tcp idle" selects groups (root)
+bench: full-packages bench-packages ## compare with Docker, etcd and other proxies, and update BENCHMARKS.md; ONLY="tcp idle" selects groups, PREVIOUS=DIR adds an earlier release (root)
 	cargo build --release --locked $(PROGRAMS) -p swarm-tests --bins
-	scripts/with-docker.sh testing classic $(or $(CARGO_TARGET_DIR),target)/release/bench $(ONLY)
+	scripts/with-docker.sh testing classic $(or $(CARGO_TARGET_DIR),target)/release/bench $(PREVIOUS:%=--previous %) $(ONLY)
 
 packages:
 	@echo "The tests need these Debian packages, and install those that are missing: $(PACKAGES)"

@@ -34,6 +34,11 @@ pub fn update_rows(rows: &[Row]) -> Result<()> {
     fs::write(DETAILS, new.details).context(DETAILS)
 }
 
+/// Whether the pages' rows are from this machine and commit.
+pub fn has_machine(description: &str) -> Result<bool> {
+    Ok(Pages::read()?.summary.lines().any(|line| line == description))
+}
+
 pub fn update_machine(description: &str) -> Result<()> {
     let page = Pages::read()?.summary;
     fs::write(SUMMARY, replace_section(&page, "Machine", &format!("{description}\n"))?).context(SUMMARY)

@@ -1,10 +1,25 @@
-//! Describes the machine without naming it.
+//! Describes the machine without naming it, and the build that runs on it.
 
 use anyhow::{Context, Result};
 use std::fs;
+use std::path::Path;
+use std::process::Command;
+use swarm_tests::host::binary;
+use swarm_tests::run::{COMMAND_LIMIT, run};
+
+pub fn description() -> Result<String> {
+    Ok(format!("{} The rows are from {}.", machine()?, version_of(Path::new(&binary("swarmd")?))?))
+}
+
+/// The program's name, version and commit.
+pub fn version_of(program: &Path) -> Result<String> {
+    let mut command = Command::new(program);
+    command.arg("--version");
+    Ok(run(command, COMMAND_LIMIT)?.ok()?.trim().to_owned())
+}
 
 /// CPU, memory and kernel.
-pub fn description() -> Result<String> {
+fn machine() -> Result<String> {
     let cores = std::thread::available_parallelism()?;
     let cpuinfo = fs::read_to_string("/proc/cpuinfo")?;
     let model = field(&cpuinfo, "model name").unwrap_or("unknown CPU");

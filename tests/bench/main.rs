@@ -33,6 +33,7 @@ mod pauses;
 mod peers;
 mod planning;
 mod policies;
+mod previous;
 mod proxy;
 mod proxy_connections;
 mod proxy_upload;
@@ -54,6 +55,7 @@ mod throughput;
 mod writes;
 
 use anyhow::{Context, Result, bail, ensure};
+use previous::Previous;
 use report::Row;
 use rig::Rig;
 use std::process::ExitCode;
@@ -80,6 +82,7 @@ const GROUPS: &[(&str, &str, Measure)] = &[
     ("limits", "lists, a deploy and a removal on a manager that is at all its limits", limits::rows),
     ("hollow-1000", "1,000 workers without kernels, on three managers", |rig| hollow::rows(rig, 1_000)),
     ("hollow-5000", "5,000 such workers", |rig| hollow::rows(rig, 5_000)),
+    ("hollow-10000", "10,000 such workers", |rig| hollow::rows(rig, 10_000)),
     ("idle", "memory, CPU time and traffic of daemons that have nothing to do", idle::rows),
     ("network", "network create", networks::rows),
     ("attach", "attach: request, command, first packet", attach::rows),
@@ -119,15 +122,22 @@ const GROUPS: &[(&str, &str, Measure)] = &[
 const PROGRAMS: &[&str] =
     &["dockerd", "docker", "etcd", "iperf3", "ethtool", "strace", "nc", "ip", "unshare", "nsenter"];
 /// Programs that only one group needs.
-const GROUP_PROGRAMS: &[(&str, &[&str])] =
-    &[("proxy", proxy::PROGRAMS), ("images", images::PROGRAMS), ("backups", backups::PROGRAMS)];
+const GROUP_PROGRAMS: &[(&str, &[&str])] = &[
+    ("proxy", proxy::PROGRAMS),
+    ("images", images::PROGRAMS),
+    ("backups", backups::PROGRAMS),
+];
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let done = match args.split_first() {
-        Some((word, rest)) if word == stopwatch::SUBCOMMAND => stopwatch::run_inside(rest),
-        Some((word, _)) if word == "--help" || word == "-h" => usage(),
-        _ => bench(&args),
+    let done = match args.as_slice() {
+        [word, rest @ ..] if word == stopwatch::SUBCOMMAND => stopwatch::run_inside(rest),
+        [word, group] if word == previous::SUBCOMMAND => print_rows(group),
+        [word, ..] if word == "--help" || word == "-h" => usage(),
+        [word, dir, wanted @ ..] if word == "--previous" => {
+            Previous::in_dir(dir).and_then(|previous| bench(wanted, Some(&previous)))
+        }
+        wanted => bench(wanted, None),
     };
     done.unwrap_or_else(|error| {
         eprintln!("bench: {error:#}");
@@ -136,23 +146,32 @@ fn main() -> ExitCode {
 }
 
 fn usage() -> Result<ExitCode> {
-    println!(
-        "bench [GROUP…]   measures these groups (default: all) and updates their rows in the benchmark pages\n"
-    );
+    println!("bench [--previous DIR] [GROUP…]");
+    println!("Measures these groups (default: all), and also with the swarmd and swarmctl in DIR.\n");
     GROUPS.iter().for_each(|(name, what, _)| println!("  {name:<14} {what}"));
     Ok(ExitCode::SUCCESS)
 }
 
-fn bench(wanted: &[String]) -> Result<ExitCode> {
+/// The pages hold the figures of one machine and one commit. A full run begins them anew, and a run of some groups can only continue it.
+fn bench(wanted: &[String], previous: Option<&Previous>) -> Result<ExitCode> {
     check_requirements(wanted)?;
     interrupt::handle_signals()?;
-    let begun = Instant::now();
-    let rows = measure(wanted)?;
-    println!("{}", report::table(&rows));
+    let machine = hardware::description()?;
     if wanted.is_empty() {
-        document::update_machine(&hardware::description()?)?;
+        document::update_machine(&machine)?;
     }
-    eprintln!("bench: the benchmark pages are updated, after {:.0} s", begun.elapsed().as_secs_f64());
+    let updates_pages = document::has_machine(&machine)?;
+    if !updates_pages {
+        eprintln!("bench: the pages stay as they are, because their rows are from another machine or commit");
+    }
+    println!("{}", report::table(&measure(wanted, previous, updates_pages)?));
+    Ok(ExitCode::SUCCESS)
+}
+
+fn print_rows(group: &str) -> Result<ExitCode> {
+    interrupt::handle_signals()?;
+    let (.., rows) = GROUPS.iter().find(|(name, ..)| *name == group).context("unknown group")?;
+    println!("{}", serde_json::to_string(&rows(&Rig::new()?)?)?);
     Ok(ExitCode::SUCCESS)
 }
 
@@ -181,7 +200,7 @@ fn check_requirements(wanted: &[String]) -> Result<()> {
     Ok(())
 }
 
-fn measure(wanted: &[String]) -> Result<Vec<Row>> {
+fn measure(wanted: &[String], previous: Option<&Previous>, updates_pages: bool) -> Result<Vec<Row>> {
     eprintln!("bench: comparing with {} and {}", peers::docker_name(), peers::etcd_name());
     let rig = Rig::new()?;
     let mut all = Vec::new();
@@ -190,10 +209,13 @@ fn measure(wanted: &[String]) -> Result<Vec<Row>> {
     {
         let begun = Instant::now();
         interrupt::check()?;
-        let rows = rows(&rig).with_context(|| format!("measuring {name}"))?;
+        let rows = previous.map_or_else(|| rows(&rig), |previous| previous.compare(name));
+        let rows = rows.with_context(|| format!("measuring {name}"))?;
         eprintln!("bench: {what}, {:.0} s\n{}\n", begun.elapsed().as_secs_f64(), report::table(&rows));
         // Saved after each group, so that a later failure loses no results.
-        document::update_rows(&rows)?;
+        if updates_pages {
+            document::update_rows(&rows)?;
+        }
         all.extend(rows);
     }
     Ok(all)

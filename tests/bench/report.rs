@@ -1,12 +1,14 @@
 //! Formats measurements as table rows.
 
 use crate::stats::{Sample, short};
+use serde::{Deserialize, Serialize};
 
 /// One row of the table.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Row {
     /// Identifies the row in the benchmark pages, so it must be unique and must not contain a result.
     pub what: String,
+    /// Begins with the main figure, such as the median.
     pub ours: String,
     /// The name of the system for comparison, and its result.
     pub peer: Option<(String, String)>,
@@ -30,6 +32,10 @@ impl Row {
     /// Compares the medians of two times.
     pub fn beside_time(self, name: &str, ours: &Sample, peer: &Sample) -> Self {
         self.beside(name, peer.range("ms"), ours.median() / peer.median())
+    }
+
+    pub fn first_figure(&self) -> Option<f64> {
+        self.ours.split(' ').next()?.replace(',', "").parse().ok()
     }
 
     pub fn line(&self) -> String {
