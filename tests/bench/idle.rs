@@ -2,18 +2,16 @@
 
 use crate::cpu;
 use crate::interrupt::wait;
-use crate::memory::{anonymous, resident};
+use crate::memory::{anonymous, processes, proportional};
 use crate::peers::docker_name;
 use crate::report::Row;
 use crate::rig::Rig;
 use crate::stats::short;
 use anyhow::{Context, Result};
 use std::fs;
-use std::process::Command;
 use std::time::Duration;
 use swarm_tests::Host;
 use swarm_tests::docker::Engine;
-use swarm_tests::run::{COMMAND_LIMIT, run};
 use swarm_tests::space::Space;
 
 const QUIET: Duration = Duration::from_secs(30);
@@ -24,7 +22,7 @@ const WARM_UP: Duration = Duration::from_secs(15);
 
 /// The figures of one host at one moment.
 struct Usage {
-    /// The name of each process, and its resident memory in MB.
+    /// The name of each process, and its proportional set size in MB.
     memory: Vec<(String, f64)>,
     /// The part that is not mapped from files, of all processes together.
     data_mb: f64,
@@ -81,11 +79,8 @@ fn share(before: f64, after: f64, time: Duration) -> f64 {
 
 fn memory(role: &str, [ours, theirs]: &[Usage; 2]) -> Row {
     let ratio = ours.total_mb() / theirs.total_mb();
-    Row::new(&format!("Idle {role}: memory of all processes, with the engine"), ours.memory_text()).beside(
-        docker_name(),
-        theirs.memory_text(),
-        ratio,
-    )
+    Row::new(&format!("Idle {role}: memory of all processes with the engine (PSS)"), ours.memory_text())
+        .beside(docker_name(), theirs.memory_text(), ratio)
 }
 
 fn data(role: &str, [ours, theirs]: &[Usage; 2]) -> Row {
@@ -121,12 +116,10 @@ impl Usage {
 fn usage(space: &Space) -> Result<Usage> {
     let mut usage =
         Usage { memory: Vec::new(), data_mb: 0.0, work: 0.0, traffic: Space::in_net(&space.net(), traffic)? };
-    let mut list = Command::new("pgrep");
-    list.args(["--ns", &space.pid().to_string(), "--nslist", "pid", "swarmd|dockerd|containerd"]);
-    for pid in run(list, COMMAND_LIMIT)?.ok()?.lines() {
-        let pid = pid.parse()?;
+    let pids = processes(space, "swarmd|dockerd|containerd")?;
+    for (&pid, mb) in pids.iter().zip(proportional(&pids)?) {
         let name = fs::read_to_string(format!("/proc/{pid}/comm"))?;
-        usage.memory.push((name.trim().to_owned(), resident(pid)?));
+        usage.memory.push((name.trim().to_owned(), mb));
         usage.data_mb += anonymous(pid)?;
         usage.work += cpu::of(pid)?;
     }
