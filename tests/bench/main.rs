@@ -21,6 +21,7 @@ mod idle;
 mod images;
 mod interrupt;
 mod large;
+mod leak;
 mod lifecycle;
 mod limits;
 mod load;
@@ -97,6 +98,7 @@ const GROUPS: &[(&str, &str, Measure)] = &[
     ("pauses", "a paused host against Docker's own swarm", pauses::rows),
     ("update", "a rolling update with default settings against Docker's own swarm", rolling_update::rows),
     ("images", "a deploy from source against Docker's own swarm with a registry", images::rows),
+    ("leak", "a manager's memory over 2,000 deploys", leak::rows),
     ("backups", "the pause, upload and memory of a backup", backups::rows),
     ("streams", "exec, logs and a volume move against the local engine and `tar | nc`", streams::rows),
     ("stalled", "a manager's memory with stalled streams at every limit", stalled_streams::rows),
@@ -125,6 +127,7 @@ const PROGRAMS: &[&str] =
 const GROUP_PROGRAMS: &[(&str, &[&str])] = &[
     ("proxy", proxy::PROGRAMS),
     ("images", images::PROGRAMS),
+    ("leak", leak::PROGRAMS),
     ("backups", backups::PROGRAMS),
 ];
 

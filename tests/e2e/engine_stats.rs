@@ -1,12 +1,13 @@
 //! Tests the usage and the failures of tasks, as a remote viewer and Prometheus see them.
 
 use crate::code;
-use crate::events::{METRICS, Watch, read_metric};
+use crate::events::Watch;
 use crate::services::{all_run, form, swarm};
 use anyhow::{Result, ensure};
 use serde_json::Value;
 use std::time::Duration;
 use swarm_tests::docker::IMAGE;
+use swarm_tests::metrics::{METRICS, read_metric};
 use swarm_tests::{Host, Setup, World, scenario, within};
 
 /// One attempt can take a node's whole deadline.

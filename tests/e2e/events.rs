@@ -5,11 +5,11 @@ use anyhow::{Context, Result, ensure};
 use std::fs::{self, File};
 use std::process::Child;
 use std::time::Duration;
+use swarm_tests::metrics::{METRICS, read_metric};
 use swarm_tests::{Host, Setup, World, eventually, poll::within, scenario};
 
 /// A node is Down only after its grace period, and a problem that a node reports is recorded at most every ten seconds.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(60);
-pub const METRICS: &str = "127.0.0.1:9090";
 
 /// A `swarmctl events` in the background, and what it has printed.
 pub struct Watch {
@@ -55,19 +55,6 @@ impl Drop for Watch {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
-}
-
-/// The values of one metric, one line each.
-pub fn read_metric(host: &Host, name: &str) -> Result<Vec<String>> {
-    let (ip, port) = METRICS.split_once(':').context("no port")?;
-    let script = format!(
-        "exec 3<>/dev/tcp/{ip}/{port}; printf 'GET /metrics HTTP/1.1\\r\\nHost: x\\r\\n\\r\\n' >&3; cat <&3"
-    );
-    let page = host.sh(&format!("bash -c \"{script}\""))?.ok()?;
-    ensure!(page.starts_with("HTTP/1.1 200 OK\r\n"), "{page}");
-    ensure!(!page.contains("SWMTKN") && !page.contains("PRIVATE"), "a secret is among the metrics");
-    let lines = page.lines().filter(|line| line.split(['{', ' ']).next() == Some(name));
-    Ok(lines.map(str::to_owned).collect())
 }
 
 fn ensure_metric(host: &Host, line: &str) -> Result<()> {

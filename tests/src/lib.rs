@@ -19,6 +19,7 @@ pub mod http;
 pub mod http_load;
 pub mod linear;
 pub mod meter;
+pub mod metrics;
 pub mod pebble;
 pub mod podman;
 pub mod poll;

@@ -25,6 +25,7 @@ pub async fn samples(daemon: &Daemon) -> Vec<Metric> {
         )
         .by("state", memberships(&phase)),
     ];
+    metrics.extend(of_heap().await);
     match phase {
         Phase::Member(running) => {
             metrics.extend(of_member(&running));
@@ -41,6 +42,15 @@ pub async fn samples(daemon: &Daemon) -> Vec<Metric> {
         Phase::Outside { .. } | Phase::Joining(_) => {}
     }
     metrics
+}
+
+async fn of_heap() -> Option<Metric> {
+    let bytes = tokio::task::spawn_blocking(swarm_netns::heap_bytes_in_use).await.ok()??;
+    Some(Metric::gauge(
+        "swarmd_heap_bytes",
+        "Memory that the daemon has allocated and not freed.",
+        number(bytes),
+    ))
 }
 
 /// A gauge without samples. The caller adds one for each set of labels.

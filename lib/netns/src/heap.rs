@@ -1,4 +1,4 @@
-//! Makes glibc's allocator return freed memory. With another C library, these functions do nothing.
+//! Makes glibc's allocator return freed memory, and asks it what is in use. With another C library, these functions do nothing.
 //!
 //! By default, each thread that ever blocks gets an arena, up to eight per core, and each arena keeps the most that it has ever held. A
 //! daemon would therefore grow with every deploy, backup and volume move.
@@ -33,4 +33,29 @@ pub fn trim_heap() {
     unsafe {
         libc::malloc_trim(0);
     }
+}
+
+/// The bytes that the program has allocated and not freed. Blocks, and locks one arena at a time.
+#[cfg(target_env = "gnu")]
+pub fn heap_bytes_in_use() -> Option<u64> {
+    // `mallinfo2` counts beyond 4 GiB, but the oldest glibc that the packages support lacks it.
+    // SAFETY: the call takes no pointer, and only reads the allocator's records.
+    let counts = unsafe { libc::mallinfo() };
+    Some(u64::from(counts.uordblks.cast_unsigned()) + u64::from(counts.hblkhd.cast_unsigned()))
+}
+
+#[cfg(not(target_env = "gnu"))]
+pub fn heap_bytes_in_use() -> Option<u64> {
+    None
+}
+
+#[cfg(all(test, target_env = "gnu"))]
+#[test]
+fn small_and_mapped_blocks_count_until_they_are_freed() {
+    const MIB: u64 = 1 << 20;
+    let before = heap_bytes_in_use().unwrap();
+    let blocks = std::hint::black_box((vec![vec![1u8; 1024]; 64 * 1024], vec![1u8; 64 << 20]));
+    assert!(heap_bytes_in_use().unwrap() > before + 120 * MIB);
+    drop(blocks);
+    assert!(heap_bytes_in_use().unwrap() < before + 8 * MIB);
 }

@@ -40,7 +40,7 @@ pub use bpf_map::{put_entries, read_entries};
 pub use bpf_program::{BpfProgram, load_classifier};
 pub use error::NsError;
 pub use exec::{ExecSpec, exec_in};
-pub use heap::{limit_heap_arenas, trim_heap};
+pub use heap::{heap_bytes_in_use, limit_heap_arenas, trim_heap};
 pub use host_mounts::{make_names_in_mounts_of, viewpoint, with_host_mounts};
 pub use host_probe::{HostResponse, connect_to_host, probe_host};
 pub use loopback::set_loopback_up;

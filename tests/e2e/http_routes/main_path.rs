@@ -2,8 +2,8 @@
 
 use super::{Cluster, Echo, SHOP, WEB};
 use crate::code;
-use crate::events::read_metric;
 use anyhow::{Result, ensure};
+use swarm_tests::metrics::read_metric;
 use swarm_tests::world::OUTSIDE;
 use swarm_tests::{Host, Setup, eventually, scenario};
 

@@ -13,12 +13,12 @@ mod traffic;
 mod updates;
 mod views;
 
-use crate::events::METRICS;
 use crate::services::wait_for_engines;
 use anyhow::{Context, Result, bail, ensure};
 use std::time::Duration;
 use swarm_tests::docker::{Engine, IMAGE, add_http_echo};
 use swarm_tests::http::Site;
+use swarm_tests::metrics::METRICS;
 use swarm_tests::pebble::Pebble;
 use swarm_tests::run::run;
 use swarm_tests::{Host, Output, World, eventually, view};

@@ -2,11 +2,12 @@
 
 mod slow {
     use super::super::{Cluster, WEB};
-    use crate::events::{Watch, read_metric};
+    use crate::events::Watch;
     use crate::fixes::firewalls::load_filter;
     use anyhow::{Context, Result, ensure};
     use serde_json::Value;
     use swarm_tests::fix::{only_finding, text};
+    use swarm_tests::metrics::read_metric;
     use swarm_tests::{Host, Setup, eventually, scenario, view};
 
     const CODE: &str = "route-port-closed";
