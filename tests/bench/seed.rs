@@ -8,7 +8,8 @@ use std::path::Path;
 use swarm_codec::Encoded;
 use swarm_model::{Availability, Driver, FEATURE_LEVEL, Id, IpamConfig, NetworkSpec, Role};
 use swarm_raft::{
-    Member, PreparedRaftDir, RaftConfig, ReplicatedStateMachine, Seed, StateMachineError, StoreKey, export,
+    AnyReply, Member, PreparedRaftDir, RaftConfig, ReplicatedStateMachine, Seed, StateMachineError, StoreKey,
+    export,
 };
 use swarm_state::{
     AdmitNode, Command, CreateEndpoints, CreateNetwork, Entry, NewEndpoint, Reply, Snapshot, State,
@@ -81,10 +82,10 @@ pub fn replace_state(dir: &Path, fill: impl FnOnce(&mut SeedState) -> Result<()>
 struct ExportedState(State);
 
 impl ReplicatedStateMachine for ExportedState {
-    fn apply(&mut self, index: u64, entry: &[u8]) -> Result<Vec<u8>, StateMachineError> {
+    fn apply(&mut self, index: u64, entry: &[u8]) -> Result<AnyReply, StateMachineError> {
         let entry = Entry::decode(entry).map_err(|e| StateMachineError(e.to_string()))?;
         swarm_state::apply(&mut self.0, index, &entry);
-        Ok(Vec::new())
+        Ok(Box::new(()))
     }
 
     fn snapshot(&self) -> Box<dyn FnOnce() -> Vec<u8> + Send> {

@@ -18,17 +18,15 @@ use crate::voters::VoterSets;
 pub trait ReplicatedStateMachine: Send + 'static {
     /// Applies the command at `index` and returns the reply for its proposer. After an error (a command that is unknown
     /// or cannot be decoded) this manager stops and applies nothing later.
-    fn apply(&mut self, index: u64, entry: &[u8]) -> Result<Vec<u8>, StateMachineError>;
-    /// Like `apply`, for entries whose reply nobody waits for: all entries on managers other than the leader. The reply
-    /// need not be encoded.
-    fn replay(&mut self, index: u64, entry: &[u8]) -> Result<(), StateMachineError> {
-        self.apply(index, entry).map(drop)
-    }
+    fn apply(&mut self, index: u64, entry: &[u8]) -> Result<AnyReply, StateMachineError>;
     /// Captures the current state. The closure encodes it later, while further entries are applied.
     fn snapshot(&self) -> Box<dyn FnOnce() -> Vec<u8> + Send>;
     /// Replaces the whole state with a snapshot that covers everything up to and including `index`.
     fn restore(&mut self, index: u64, bytes: &[u8]) -> Result<(), StateMachineError>;
 }
+
+/// A value of the state machine's own type. It never leaves the process, so it is not encoded.
+pub type AnyReply = Box<dyn std::any::Any + Send + Sync>;
 
 /// Why the state machine cannot continue: one sentence that says what was read and what was expected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -62,12 +60,12 @@ pub type SenderCheck =
     Arc<dyn Fn(&tonic::Extensions, u64, Option<&Member>) -> Result<(), String> + Send + Sync>;
 
 /// A command that a majority has on disk and that this manager has applied.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug)]
 pub struct Committed {
     /// Its index in the log; commands begin at 1.
     pub index: u64,
     /// The result of [`ReplicatedStateMachine::apply`] for it.
-    pub reply: Vec<u8>,
+    pub reply: AnyReply,
 }
 
 /// The role of this manager in Raft.

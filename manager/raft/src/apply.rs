@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::api::{DiskState, ReplicatedStateMachine, StateMachineError};
 use crate::snapshots::Snapshots;
-use crate::types::{Entry, LogId, Reply, Snapshot, SnapshotMeta, StoredMembership, Types};
+use crate::types::{Entry, LogId, Reply, Snapshot, SnapshotMeta, StoredMembership, Types, no_reply};
 
 /// Replies are sent in groups of at most this many.
 const REPLIES: usize = 64;
@@ -45,26 +45,20 @@ impl Applier {
         Self { machine: Mutex::new(machine), applied: None, membership, snapshots, progress, disk }
     }
 
-    /// `awaited`: a proposer waits for the reply. Otherwise no reply is made. Raft's own entries have an empty reply.
-    fn apply_entry(&mut self, entry: Entry, awaited: bool) -> io::Result<Option<Reply>> {
+    fn apply_entry(&mut self, entry: Entry) -> io::Result<Reply> {
         let index = entry.log_id.index;
-        let machine = self.machine.get_mut();
         let reply = match entry.payload {
-            EntryPayload::Normal(command) if awaited => {
-                Some(machine.apply(index, &command.0).map_err(|e| apply_error(index, e))?)
-            }
             EntryPayload::Normal(command) => {
-                machine.replay(index, &command.0).map_err(|e| apply_error(index, e))?;
-                None
+                self.machine.get_mut().apply(index, &command.0).map_err(|e| apply_error(index, e))?
             }
-            EntryPayload::Blank => awaited.then(Vec::new),
+            EntryPayload::Blank => no_reply(),
             EntryPayload::Membership(membership) => {
                 self.membership = StoredMembership::new(Some(entry.log_id), membership);
-                awaited.then(Vec::new)
+                no_reply()
             }
         };
         self.applied = Some(entry.log_id);
-        Ok(reply.map(Reply))
+        Ok(Reply { value: reply })
     }
 
     /// Applies entries as they arrive and collects the replies that somebody waits for. After an error, the replies so
@@ -74,8 +68,8 @@ impl Applier {
         Strm: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
-            let reply = self.apply_entry(entry, responder.is_some())?;
-            replies.extend(responder.zip(reply));
+            let reply = self.apply_entry(entry)?;
+            replies.extend(responder.map(|responder| (responder, reply)));
             if replies.len() >= REPLIES {
                 self.report(replies);
             }

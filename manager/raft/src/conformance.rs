@@ -7,7 +7,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 use tokio::sync::watch;
 
-use crate::api::{DiskState, ReplicatedStateMachine, StateMachineError};
+use crate::api::{AnyReply, DiskState, ReplicatedStateMachine, StateMachineError};
 use crate::apply::Applier;
 use crate::config::StoreKey;
 use crate::log::{DiskEngine, LogStore};
@@ -18,8 +18,8 @@ use crate::types::Types;
 pub struct EmptyStateMachine;
 
 impl ReplicatedStateMachine for EmptyStateMachine {
-    fn apply(&mut self, _: u64, _: &[u8]) -> Result<Vec<u8>, StateMachineError> {
-        Ok(Vec::new())
+    fn apply(&mut self, _: u64, _: &[u8]) -> Result<AnyReply, StateMachineError> {
+        Ok(Box::new(()))
     }
     fn snapshot(&self) -> Box<dyn FnOnce() -> Vec<u8> + Send> {
         Box::new(Vec::new)

@@ -99,7 +99,7 @@ impl<M: ReplicatedStateMachine> Replay<M> {
         match entry.payload {
             EntryPayload::Normal(command) => {
                 self.machine
-                    .replay(index, &command.0)
+                    .apply(index, &command.0)
                     .map_err(|e| format!("cannot apply log entry {index}: {e}"))?;
             }
             EntryPayload::Membership(members) => {

@@ -38,7 +38,7 @@ mod voters;
 mod wire;
 
 pub use api::{
-    Committed, Dial, DiskState, Member, ReplicatedStateMachine, Role, RoundTrip, SenderCheck,
+    AnyReply, Committed, Dial, DiskState, Member, ReplicatedStateMachine, Role, RoundTrip, SenderCheck,
     StateMachineError, Status,
 };
 pub use config::{RaftConfig, SnapshotSettings, StoreKey};

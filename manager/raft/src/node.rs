@@ -155,7 +155,7 @@ impl RaftNode {
         }
         let limit = self.inner.request_timeout() + self.timing().transfer_time(command.len());
         match timeout(limit, self.inner.raft.client_write(Command(command.into()))).await {
-            Ok(Ok(response)) => Ok(Committed { index: response.log_id.index, reply: response.data.0 }),
+            Ok(Ok(response)) => Ok(Committed { index: response.log_id.index, reply: response.data.value }),
             Ok(Err(error)) => Err(openraft_errors::propose_error(error)),
             Err(_) => Err(ProposeError::Unknown),
         }

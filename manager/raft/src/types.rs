@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::api::Member;
+use crate::api::{AnyReply, Member};
 
 openraft::declare_raft_types!(
     /// Plain Raft: at most one leader per term, so log IDs carry only a term and an index.
@@ -29,9 +29,17 @@ pub type StoredMembership = openraft::alias::StoredMembershipOf<Types>;
 #[derive(Clone, PartialEq, Eq)]
 pub struct Command(pub Bytes);
 
-/// The reply of the state machine. Empty for Raft's own entries.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reply(pub Vec<u8>);
+/// The reply of the state machine. openraft demands serde's traits, but never uses them for a reply.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Reply {
+    #[serde(skip, default = "no_reply")]
+    pub value: AnyReply,
+}
+
+/// The reply to Raft's own entries.
+pub fn no_reply() -> AnyReply {
+    Box::new(())
+}
 
 // Commands contain secrets, so only their size is printed.
 impl fmt::Debug for Command {

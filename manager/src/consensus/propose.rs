@@ -243,7 +243,9 @@ impl Proposer {
         } else {
             self.raft.propose(encoded).await?
         };
-        Ok(Done { index: committed.index, reply: Reply::decode(&committed.reply)? })
+        // The state machine returns no other type.
+        let reply = committed.reply.downcast::<Reply>().map_err(|_| ProposeError::Unknown)?;
+        Ok(Done { index: committed.index, reply: *reply })
     }
 
     /// Rejects a command that some manager cannot read yet, because that manager would have to stop when it finds the

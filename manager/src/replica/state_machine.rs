@@ -1,10 +1,10 @@
-//! Connects Raft to the replicated state: decodes entries and snapshots, applies them, encodes replies.
+//! Connects Raft to the replicated state: decodes entries and snapshots, and applies them.
 
 use crate::replica::{SavedEvents, StateReplica};
 use std::sync::Arc;
 use swarm_codec::{CodecError, Encoded};
-use swarm_raft::{ReplicatedStateMachine, StateMachineError};
-use swarm_state::{Entry, Reply, Snapshot, State};
+use swarm_raft::{AnyReply, ReplicatedStateMachine, StateMachineError};
+use swarm_state::{Entry, Snapshot, State};
 
 /// Raft's side of [`StateReplica`].
 pub struct StateMachine {
@@ -15,13 +15,13 @@ pub struct StateMachine {
 }
 
 impl ReplicatedStateMachine for StateMachine {
-    fn apply(&mut self, index: u64, entry: &[u8]) -> Result<Vec<u8>, StateMachineError> {
-        let reply = self.apply_entry(index, entry)?;
-        reply.encode().map_err(|e| stop(index, &e))
-    }
-
-    fn replay(&mut self, index: u64, entry: &[u8]) -> Result<(), StateMachineError> {
-        self.apply_entry(index, entry).map(drop)
+    /// Returns a [`swarm_state::Reply`].
+    fn apply(&mut self, index: u64, entry: &[u8]) -> Result<AnyReply, StateMachineError> {
+        let entry = Entry::decode(entry).map_err(|e| stop(index, &e))?;
+        self.check_level(index, entry.command.level())?;
+        let reply = self.replica.apply(index, &entry);
+        self.check_cluster_level(index)?;
+        Ok(Box::new(reply))
     }
 
     #[expect(clippy::expect_used, reason = "half a snapshot must never reach the disk")]
@@ -53,14 +53,6 @@ impl ReplicatedStateMachine for StateMachine {
 }
 
 impl StateMachine {
-    fn apply_entry(&self, index: u64, entry: &[u8]) -> Result<Reply, StateMachineError> {
-        let entry = Entry::decode(entry).map_err(|e| stop(index, &e))?;
-        self.check_level(index, entry.command.level())?;
-        let reply = self.replica.apply(index, &entry);
-        self.check_cluster_level(index)?;
-        Ok(reply)
-    }
-
     /// Stops this manager if the cluster's feature level is now above its own: later entries may use commands
     /// it cannot read.
     fn check_cluster_level(&self, index: u64) -> Result<(), StateMachineError> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use swarm_raft::{
-    Dial, Member, RaftConfig, RaftNode, ReplicatedStateMachine, Role, StateMachineError, StoreKey,
+    AnyReply, Dial, Member, RaftConfig, RaftNode, ReplicatedStateMachine, Role, StateMachineError, StoreKey,
 };
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -22,9 +22,9 @@ const LEADER_DEADLINE: Duration = Duration::from_secs(20);
 struct Counter(u64);
 
 impl ReplicatedStateMachine for Counter {
-    fn apply(&mut self, _: u64, _: &[u8]) -> Result<Vec<u8>, StateMachineError> {
+    fn apply(&mut self, _: u64, _: &[u8]) -> Result<AnyReply, StateMachineError> {
         self.0 += 1;
-        Ok(Vec::new())
+        Ok(Box::new(()))
     }
     fn snapshot(&self) -> Box<dyn FnOnce() -> Vec<u8> + Send> {
         let count = self.0;

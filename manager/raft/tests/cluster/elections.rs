@@ -121,7 +121,7 @@ async fn read_index_covers_every_earlier_write() {
         let begun = Instant::now();
         let committed = rig.nodes[&leader].raft.propose(n.to_be_bytes().to_vec()).await.unwrap();
         let written = begun.elapsed();
-        assert_eq!(committed.reply, [b"done:".as_slice(), &n.to_be_bytes()].concat());
+        assert_eq!(committed.reply.downcast_ref(), Some(&[b"done:".as_slice(), &n.to_be_bytes()].concat()));
         let index = rig.nodes[&leader].raft.read_index().await.unwrap();
         println!("write {written:?}, read index {:?}", begun.elapsed() - written);
         assert!(index >= committed.index);

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use futures::TryStreamExt;
 use parking_lot::Mutex;
 use swarm_raft::{
-    FreeSpace, Member, ProposeError, RaftConfig, RaftNode, ReplicatedStateMachine, SnapshotSettings,
-    StartError, StateMachineError, StoreKey, Timing,
+    AnyReply, FreeSpace, Member, ProposeError, RaftConfig, RaftNode, ReplicatedStateMachine,
+    SnapshotSettings, StartError, StateMachineError, StoreKey, Timing,
 };
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -48,12 +48,12 @@ pub type Entries = Vec<(u64, Vec<u8>)>;
 pub struct CommandLog(pub Arc<Mutex<Entries>>);
 
 impl ReplicatedStateMachine for CommandLog {
-    fn apply(&mut self, index: u64, entry: &[u8]) -> Result<Vec<u8>, StateMachineError> {
+    fn apply(&mut self, index: u64, entry: &[u8]) -> Result<AnyReply, StateMachineError> {
         if entry == b"poison" {
             return Err(StateMachineError("command 255 is unknown to this version".to_owned()));
         }
         self.0.lock().push((index, entry.to_vec()));
-        Ok([b"done:", entry].concat())
+        Ok(Box::new([b"done:", entry].concat()))
     }
 
     fn snapshot(&self) -> Box<dyn FnOnce() -> Vec<u8> + Send> {

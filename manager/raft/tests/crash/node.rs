@@ -9,8 +9,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use swarm_raft::{
-    Dial, Member, RaftConfig, RaftNode, ReplicatedStateMachine, Role, SnapshotSettings, StateMachineError,
-    StoreKey,
+    AnyReply, Dial, Member, RaftConfig, RaftNode, ReplicatedStateMachine, Role, SnapshotSettings,
+    StateMachineError, StoreKey,
 };
 use tonic::transport::Channel;
 
@@ -32,11 +32,11 @@ fn command(n: u64) -> Vec<u8> {
 }
 
 impl ReplicatedStateMachine for Counter {
-    fn apply(&mut self, _: u64, entry: &[u8]) -> Result<Vec<u8>, StateMachineError> {
+    fn apply(&mut self, _: u64, entry: &[u8]) -> Result<AnyReply, StateMachineError> {
         let mut state = self.0.lock();
         let (count, sum) = *state;
         *state = (count + 1, chain(sum, entry));
-        Ok(Vec::new())
+        Ok(Box::new(()))
     }
 
     fn snapshot(&self) -> Box<dyn FnOnce() -> Vec<u8> + Send> {
