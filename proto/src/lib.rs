@@ -12,6 +12,7 @@ mod assignment_stream;
 mod backups;
 pub mod caller;
 mod cluster;
+mod codec;
 mod convert;
 mod encryption;
 mod endpoint;
@@ -40,6 +41,7 @@ pub mod v1;
 
 pub use assignment_stream::{AssignmentDecoder, AssignmentEncoder};
 pub use cluster::{lineage, past};
+pub use codec::SmallBufferCodec;
 pub use convert::{ConvertError, aliases, optional, parse, parse_all, required};
 pub use encryption::encryption_port;
 pub use enums::{enum_field, enum_field_or, enum_field_or_none};

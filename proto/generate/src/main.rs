@@ -50,6 +50,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map(".")
         .bytes(".swarm.v1.StreamFrame")
         .bytes(".swarm.v1.BlobChunk")
+        .codec_path("crate::SmallBufferCodec")
         .skip_debug(secret)
         .out_dir(generated)
         .compile_fds(descriptors)?;

@@ -489,7 +489,7 @@ pub mod blobs_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Blobs/DescribeImage",
             );
@@ -515,7 +515,7 @@ pub mod blobs_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Blobs/FetchBlob");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Blobs", "FetchBlob"));
@@ -537,7 +537,7 @@ pub mod blobs_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Blobs/HoldBlobs");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Blobs", "HoldBlobs"));
@@ -559,7 +559,7 @@ pub mod blobs_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Blobs/ListMissingImages",
             );
@@ -727,7 +727,7 @@ pub mod blobs_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DescribeImageSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -773,7 +773,7 @@ pub mod blobs_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchBlobSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -819,7 +819,7 @@ pub mod blobs_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = HoldBlobsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -864,7 +864,7 @@ pub mod blobs_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListMissingImagesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3049,7 +3049,7 @@ pub mod streams_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Streams/OpenStream",
             );
@@ -3075,7 +3075,7 @@ pub mod streams_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Streams/AttachStream",
             );
@@ -3100,7 +3100,7 @@ pub mod streams_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Streams/AwaitStreamEnd",
             );
@@ -3266,7 +3266,7 @@ pub mod streams_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = OpenStreamSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3310,7 +3310,7 @@ pub mod streams_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AttachStreamSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -3353,7 +3353,7 @@ pub mod streams_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AwaitStreamEndSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -5789,7 +5789,7 @@ pub mod ca_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Ca/GetRootCa");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Ca", "GetRootCa"));
@@ -5808,7 +5808,7 @@ pub mod ca_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Ca/Issue");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Ca", "Issue"));
@@ -5827,7 +5827,7 @@ pub mod ca_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Ca/Renew");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Ca", "Renew"));
@@ -5846,7 +5846,7 @@ pub mod ca_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Ca/RenewExpired");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Ca", "RenewExpired"));
@@ -5995,7 +5995,7 @@ pub mod ca_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetRootCaSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6038,7 +6038,7 @@ pub mod ca_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = IssueSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6081,7 +6081,7 @@ pub mod ca_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RenewSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -6124,7 +6124,7 @@ pub mod ca_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RenewExpiredSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -8745,7 +8745,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/GetCluster",
             );
@@ -8769,7 +8769,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/GetJoinToken",
             );
@@ -8793,7 +8793,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/RotateJoinToken",
             );
@@ -8818,7 +8818,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/UpdateCluster",
             );
@@ -8842,7 +8842,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/UpdateNotifications",
             );
@@ -8867,7 +8867,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/RotateRoot",
             );
@@ -8891,7 +8891,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ListNodes",
             );
@@ -8915,7 +8915,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Control/GetNode");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Control", "GetNode"));
@@ -8936,7 +8936,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/UpdateNode",
             );
@@ -8961,7 +8961,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/GetDrain",
             );
@@ -8985,7 +8985,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/RemoveNode",
             );
@@ -9009,7 +9009,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/CreateNetwork",
             );
@@ -9033,7 +9033,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ListNetworks",
             );
@@ -9057,7 +9057,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/GetNetwork",
             );
@@ -9082,7 +9082,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/UpdateNetwork",
             );
@@ -9106,7 +9106,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/RemoveNetwork",
             );
@@ -9130,7 +9130,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/PruneNetworks",
             );
@@ -9154,7 +9154,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ListEndpoints",
             );
@@ -9179,7 +9179,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ListPolicies",
             );
@@ -9204,7 +9204,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/TestPolicy",
             );
@@ -9228,7 +9228,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/CreateService",
             );
@@ -9252,7 +9252,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/UpdateService",
             );
@@ -9277,7 +9277,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/RemoveService",
             );
@@ -9299,7 +9299,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Control/RunJob");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Control", "RunJob"));
@@ -9321,7 +9321,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Control/StopJob");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Control", "StopJob"));
@@ -9343,7 +9343,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/RebalanceService",
             );
@@ -9367,7 +9367,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ListServices",
             );
@@ -9391,7 +9391,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ListTasks",
             );
@@ -9416,7 +9416,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ReadStats",
             );
@@ -9441,7 +9441,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ResolveImage",
             );
@@ -9466,7 +9466,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/CheckChanges",
             );
@@ -9490,7 +9490,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ListRoutes",
             );
@@ -9515,7 +9515,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/CheckRoutes",
             );
@@ -9540,7 +9540,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ReadRouteLogs",
             );
@@ -9565,7 +9565,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ReadRouteTraffic",
             );
@@ -9590,7 +9590,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ListCertificates",
             );
@@ -9615,7 +9615,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/RenewCertificate",
             );
@@ -9640,7 +9640,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ListImages",
             );
@@ -9664,7 +9664,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ReuseImage",
             );
@@ -9688,7 +9688,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/RemoveImage",
             );
@@ -9715,7 +9715,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/CommitRelease",
             );
@@ -9739,7 +9739,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/GetReleaseProgress",
             );
@@ -9763,7 +9763,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/BeginRelease",
             );
@@ -9787,7 +9787,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/FailRelease",
             );
@@ -9811,7 +9811,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/RemoveRelease",
             );
@@ -9835,7 +9835,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ListReleases",
             );
@@ -9859,7 +9859,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/GetRelease",
             );
@@ -9884,7 +9884,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/PromoteService",
             );
@@ -9909,7 +9909,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/CreateFile",
             );
@@ -9934,7 +9934,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/UpdateFile",
             );
@@ -9959,7 +9959,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/RemoveFile",
             );
@@ -9983,7 +9983,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ListFiles",
             );
@@ -10008,7 +10008,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ListVolumes",
             );
@@ -10034,7 +10034,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/AdoptVolumes",
             );
@@ -10059,7 +10059,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ForgetVolume",
             );
@@ -10084,7 +10084,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/BackUpStack",
             );
@@ -10106,7 +10106,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/RestoreStack",
             );
@@ -10130,7 +10130,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/RemoveBackups",
             );
@@ -10156,7 +10156,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Control/Backup");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Control", "Backup"));
@@ -10178,7 +10178,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Control/SetLock");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Control", "SetLock"));
@@ -10199,7 +10199,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/GetUnlockKey",
             );
@@ -10223,7 +10223,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/CreateJoinToken",
             );
@@ -10247,7 +10247,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ListJoinTokens",
             );
@@ -10271,7 +10271,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/RevokeJoinToken",
             );
@@ -10295,7 +10295,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/CreateUser",
             );
@@ -10320,7 +10320,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/RenewUser",
             );
@@ -10345,7 +10345,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/UpdateUser",
             );
@@ -10369,7 +10369,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/ListUsers",
             );
@@ -10393,7 +10393,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/RemoveUser",
             );
@@ -10418,7 +10418,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Control/Examine");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Control", "Examine"));
@@ -10440,7 +10440,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Control/AskNode");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Control", "AskNode"));
@@ -10462,7 +10462,7 @@ pub mod control_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Control/WatchEvents",
             );
@@ -11122,7 +11122,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetClusterSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11167,7 +11167,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetJoinTokenSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11212,7 +11212,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RotateJoinTokenSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11257,7 +11257,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = UpdateClusterSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11302,7 +11302,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = UpdateNotificationsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11347,7 +11347,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RotateRootSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11390,7 +11390,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListNodesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11433,7 +11433,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetNodeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11478,7 +11478,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = UpdateNodeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11521,7 +11521,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetDrainSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11566,7 +11566,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveNodeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11611,7 +11611,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateNetworkSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11656,7 +11656,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListNetworksSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11701,7 +11701,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetNetworkSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11746,7 +11746,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = UpdateNetworkSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11791,7 +11791,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveNetworkSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11836,7 +11836,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PruneNetworksSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11881,7 +11881,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListEndpointsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11926,7 +11926,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListPoliciesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -11971,7 +11971,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TestPolicySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12016,7 +12016,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateServiceSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12061,7 +12061,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = UpdateServiceSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12106,7 +12106,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveServiceSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12149,7 +12149,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RunJobSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12192,7 +12192,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = StopJobSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12237,7 +12237,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RebalanceServiceSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12282,7 +12282,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListServicesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12325,7 +12325,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListTasksSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12368,7 +12368,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadStatsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12413,7 +12413,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ResolveImageSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12460,7 +12460,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CheckChangesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12505,7 +12505,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListRoutesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12550,7 +12550,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CheckRoutesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12595,7 +12595,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadRouteLogsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12640,7 +12640,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadRouteTrafficSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12685,7 +12685,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListCertificatesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12730,7 +12730,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RenewCertificateSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12775,7 +12775,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListImagesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12820,7 +12820,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReuseImageSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12865,7 +12865,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveImageSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12912,7 +12912,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CommitReleaseSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -12957,7 +12957,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetReleaseProgressSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13002,7 +13002,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = BeginReleaseSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13047,7 +13047,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FailReleaseSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13092,7 +13092,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveReleaseSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13137,7 +13137,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListReleasesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13182,7 +13182,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetReleaseSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13227,7 +13227,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PromoteServiceSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13272,7 +13272,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateFileSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13317,7 +13317,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = UpdateFileSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13362,7 +13362,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveFileSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13405,7 +13405,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListFilesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13450,7 +13450,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListVolumesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13495,7 +13495,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AdoptVolumesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13540,7 +13540,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ForgetVolumeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13585,7 +13585,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = BackUpStackSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13630,7 +13630,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RestoreStackSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13675,7 +13675,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveBackupsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13721,7 +13721,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = BackupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13764,7 +13764,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetLockSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13809,7 +13809,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetUnlockKeySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13854,7 +13854,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateJoinTokenSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13899,7 +13899,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListJoinTokensSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13944,7 +13944,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RevokeJoinTokenSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -13989,7 +13989,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateUserSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14032,7 +14032,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RenewUserSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14077,7 +14077,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = UpdateUserSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14120,7 +14120,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListUsersSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14165,7 +14165,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveUserSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14208,7 +14208,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExamineSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14251,7 +14251,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AskNodeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -14297,7 +14297,7 @@ pub mod control_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = WatchEventsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -15208,7 +15208,7 @@ pub mod dispatcher_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Dispatcher/Session",
             );
@@ -15233,7 +15233,7 @@ pub mod dispatcher_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Dispatcher/Leave",
             );
@@ -15258,7 +15258,7 @@ pub mod dispatcher_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Dispatcher/ListDialBacks",
             );
@@ -15421,7 +15421,7 @@ pub mod dispatcher_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SessionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -15466,7 +15466,7 @@ pub mod dispatcher_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LeaveSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -15511,7 +15511,7 @@ pub mod dispatcher_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListDialBacksSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -15674,7 +15674,7 @@ pub mod attachments_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Attachments/CreateEndpoints",
             );
@@ -15699,7 +15699,7 @@ pub mod attachments_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Attachments/ReleaseEndpoints",
             );
@@ -15724,7 +15724,7 @@ pub mod attachments_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Attachments/NameEndpoint",
             );
@@ -15749,7 +15749,7 @@ pub mod attachments_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Attachments/LabelEndpoint",
             );
@@ -15775,7 +15775,7 @@ pub mod attachments_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Attachments/OfferNetworks",
             );
@@ -15801,7 +15801,7 @@ pub mod attachments_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Attachments/FollowPackets",
             );
@@ -15826,7 +15826,7 @@ pub mod attachments_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Attachments/FetchFile",
             );
@@ -15852,7 +15852,7 @@ pub mod attachments_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Attachments/ReadCatalog",
             );
@@ -16051,7 +16051,7 @@ pub mod attachments_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateEndpointsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -16096,7 +16096,7 @@ pub mod attachments_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReleaseEndpointsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -16141,7 +16141,7 @@ pub mod attachments_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = NameEndpointSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -16186,7 +16186,7 @@ pub mod attachments_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LabelEndpointSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -16231,7 +16231,7 @@ pub mod attachments_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = OfferNetworksSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -16276,7 +16276,7 @@ pub mod attachments_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FollowPacketsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -16321,7 +16321,7 @@ pub mod attachments_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchFileSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -16366,7 +16366,7 @@ pub mod attachments_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadCatalogSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -17334,7 +17334,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Local/Init");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Local", "Init"));
@@ -17352,7 +17352,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Local/Join");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Local", "Join"));
@@ -17370,7 +17370,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Local/Leave");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Local", "Leave"));
@@ -17389,7 +17389,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Local/Rejoin");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Local", "Rejoin"));
@@ -17407,7 +17407,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Local/Info");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Local", "Info"));
@@ -17429,7 +17429,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Local/AskHost");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Local", "AskHost"));
@@ -17448,7 +17448,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Local/Unlock");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Local", "Unlock"));
@@ -17471,7 +17471,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Local/Restore");
             let mut req = request.into_streaming_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Local", "Restore"));
@@ -17495,7 +17495,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Local/Run");
             let mut req = request.into_streaming_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Local", "Run"));
@@ -17516,7 +17516,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Local/Attach");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Local", "Attach"));
@@ -17534,7 +17534,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Local/Detach");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Local", "Detach"));
@@ -17555,7 +17555,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Local/ListSandboxes",
             );
@@ -17579,7 +17579,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Local/GetSandbox",
             );
@@ -17602,7 +17602,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Local/RemoveSandbox",
             );
@@ -17626,7 +17626,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Local/ConnectNetwork",
             );
@@ -17650,7 +17650,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Local/DisconnectNetwork",
             );
@@ -17676,7 +17676,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Local/ListLocalNetworks",
             );
@@ -17701,7 +17701,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Local/CreateLocalNetwork",
             );
@@ -17725,7 +17725,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Local/RemoveLocalNetwork",
             );
@@ -17749,7 +17749,7 @@ pub mod local_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Local/PruneLocalNetworks",
             );
@@ -17997,7 +17997,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = InitSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18040,7 +18040,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = JoinSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18083,7 +18083,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LeaveSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18126,7 +18126,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RejoinSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18169,7 +18169,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = InfoSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18212,7 +18212,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AskHostSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18255,7 +18255,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = UnlockSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18300,7 +18300,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RestoreSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18344,7 +18344,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RunSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18387,7 +18387,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AttachSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18430,7 +18430,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DetachSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18475,7 +18475,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListSandboxesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18518,7 +18518,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetSandboxSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18563,7 +18563,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveSandboxSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18606,7 +18606,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ConnectNetworkSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18649,7 +18649,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DisconnectNetworkSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18694,7 +18694,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListLocalNetworksSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18739,7 +18739,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateLocalNetworkSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18784,7 +18784,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveLocalNetworkSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -18829,7 +18829,7 @@ pub mod local_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PruneLocalNetworksSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -19199,7 +19199,7 @@ pub mod raft_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Raft/Append");
             let mut req = request.into_streaming_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Raft", "Append"));
@@ -19217,7 +19217,7 @@ pub mod raft_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Raft/Vote");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Raft", "Vote"));
@@ -19235,7 +19235,7 @@ pub mod raft_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Raft/PreVote");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Raft", "PreVote"));
@@ -19253,7 +19253,7 @@ pub mod raft_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Raft/InstallSnapshot",
             );
@@ -19274,7 +19274,7 @@ pub mod raft_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Raft/TransferLeader",
             );
@@ -19431,7 +19431,7 @@ pub mod raft_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AppendSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -19474,7 +19474,7 @@ pub mod raft_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = VoteSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -19517,7 +19517,7 @@ pub mod raft_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PreVoteSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -19564,7 +19564,7 @@ pub mod raft_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = InstallSnapshotSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -19607,7 +19607,7 @@ pub mod raft_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TransferLeaderSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -19769,7 +19769,7 @@ pub mod recovery_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static("/swarm.v1.Recovery/Survey");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("swarm.v1.Recovery", "Survey"));
@@ -19791,7 +19791,7 @@ pub mod recovery_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Recovery/PassQuestion",
             );
@@ -19817,7 +19817,7 @@ pub mod recovery_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Recovery/CollectFindings",
             );
@@ -19843,7 +19843,7 @@ pub mod recovery_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Recovery/AwaitProgrammed",
             );
@@ -20006,7 +20006,7 @@ pub mod recovery_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SurveySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -20051,7 +20051,7 @@ pub mod recovery_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PassQuestionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -20096,7 +20096,7 @@ pub mod recovery_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CollectFindingsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -20141,7 +20141,7 @@ pub mod recovery_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AwaitProgrammedSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -20305,7 +20305,7 @@ pub mod membership_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Membership/JoinRaft",
             );
@@ -20330,7 +20330,7 @@ pub mod membership_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Membership/LeaveRaft",
             );
@@ -20355,7 +20355,7 @@ pub mod membership_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Membership/ReadIndex",
             );
@@ -20377,7 +20377,7 @@ pub mod membership_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Membership/Heard",
             );
@@ -20398,7 +20398,7 @@ pub mod membership_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Membership/Weigh",
             );
@@ -20423,7 +20423,7 @@ pub mod membership_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Membership/Propose",
             );
@@ -20446,7 +20446,7 @@ pub mod membership_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::SmallBufferCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/swarm.v1.Membership/Greet",
             );
@@ -20624,7 +20624,7 @@ pub mod membership_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = JoinRaftSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -20669,7 +20669,7 @@ pub mod membership_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LeaveRaftSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -20714,7 +20714,7 @@ pub mod membership_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadIndexSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -20757,7 +20757,7 @@ pub mod membership_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = HeardSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -20800,7 +20800,7 @@ pub mod membership_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = WeighSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -20845,7 +20845,7 @@ pub mod membership_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ProposeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -20888,7 +20888,7 @@ pub mod membership_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GreetSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
