@@ -89,24 +89,16 @@ pub struct SharedName {
 impl SharedName {
     /// `nodes`: each node's name and id, and whether it is running.
     pub fn find<'a>(nodes: impl Iterator<Item = (&'a str, NodeId, bool)>) -> Vec<Self> {
-        let mut node_counts: BTreeMap<&str, usize> = BTreeMap::new();
-        let mut running: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
-        for (hostname, id, is_running) in nodes {
-            *node_counts.entry(hostname).or_default() += 1;
-            if is_running {
-                running.entry(hostname).or_default().push(id);
-            }
-        }
-        let mut shared = Vec::new();
-        for (hostname, count) in node_counts {
-            if count > 1 {
-                shared.push(Self {
-                    hostname: hostname.into(),
-                    running: running.remove(hostname).unwrap_or_default(),
-                });
-            }
-        }
-        shared
+        let mut nodes: Vec<_> = nodes.collect();
+        nodes.sort_unstable();
+        let shared = nodes.chunk_by(|(one, ..), (other, ..)| one == other).filter(|same| same.len() > 1);
+        shared.filter_map(Self::of).collect()
+    }
+
+    fn of(same: &[(&str, NodeId, bool)]) -> Option<Self> {
+        let (hostname, ..) = same.first()?;
+        let running = same.iter().filter(|(.., is_running)| *is_running).map(|(_, id, _)| *id);
+        Some(Self { hostname: (*hostname).into(), running: running.collect() })
     }
 }
 

@@ -66,15 +66,17 @@ impl FindingReports {
 
     /// Replaces the findings of a node that has a session with this manager.
     pub fn set_reports_of(&self, node: NodeId, findings: Vec<Finding>) {
-        {
-            let mut reports = self.reports.lock();
-            reports.orphaned.remove(&node);
-            reports.refused.remove(&node);
-            match findings.is_empty() {
-                true => reports.own.remove(&node),
-                false => reports.own.insert(node, findings),
-            };
+        let mut reports = self.reports.lock();
+        reports.refused.remove(&node);
+        let had_findings = reports.orphaned.remove(&node).is_some() | reports.own.remove(&node).is_some();
+        // Each session begins with a report, and each new version makes all managers check all nodes.
+        if findings.is_empty() && !had_findings {
+            return;
         }
+        if !findings.is_empty() {
+            reports.own.insert(node, findings);
+        }
+        drop(reports);
         self.own_version.send_modify(|version| *version += 1);
         self.version.send_modify(|version| *version += 1);
     }
