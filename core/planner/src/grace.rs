@@ -17,7 +17,8 @@ const MAX_MISSED_PROBES: u32 = 2;
 /// After the grace, the pause between probes is the time since then, divided by this. A frozen daemon accepts none of the
 /// connections, and a full queue would make its host silent.
 const PAUSE_DIVISOR: u64 = 100;
-const MAX_PARALLEL_PROBES: usize = 256;
+/// A silent host takes a second and a round, so the probes of 10,000 such hosts end within their time as Unknown.
+const MAX_PARALLEL_PROBES: usize = 2_048;
 
 /// What one manager knows about the hosts of the nodes that take tasks.
 #[derive(Debug, Default)]
