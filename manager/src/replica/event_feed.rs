@@ -6,15 +6,16 @@
 //! A node reports its own problems, such as a certificate that is not renewed, in its session. The report is written
 //! into the node's record, at most every ten seconds, so that every manager can turn it into an event.
 
-use super::event_history::EventHistory;
+use super::event_history::{EventHistory, KeptEvent};
+use super::node_events::NodeChange;
 use super::release_events::KnownReleases;
 use super::task_failures::TaskFailures;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use swarm_model::{
-    Endpoint, EndpointId, Labels, Network, NetworkId, Node, NodeId, NodeState, Revision, SecretOrConfigId,
-    SecretOrConfigKind, Service, ServiceId, ServiceMode, StoredSpec, UpdatePhase, is_step_job,
+    Endpoint, EndpointId, Network, NetworkId, Node, NodeId, Revision, SecretOrConfigId, SecretOrConfigKind,
+    Service, ServiceId, ServiceMode, StoredSpec, UpdatePhase, is_step_job,
 };
 use swarm_proto::v1::ClusterEvent;
 use swarm_services::TaskTemplate;
@@ -90,13 +91,18 @@ impl EventFeed {
         let mut history = self.history.lock();
         history.note_entry(at_ms);
         let of_releases = known.releases.record_entry(state, events);
-        for event in events.iter().filter_map(|change| known.record_change(state, change)).chain(of_releases)
-        {
-            let event = Arc::new(ClusterEvent { at_ms, ..event });
-            if event.r#type != ENDPOINT {
-                history.push(event.clone());
+        let stamp = |event| KeptEvent::Formatted(Arc::new(ClusterEvent { at_ms, ..event }));
+        let record = |change: &Event| match change {
+            Event::NodeChanged(id) => known.record_node(state, id, at_ms).map(KeptEvent::OfNode),
+            other => known.record_change(state, other).map(stamp),
+        };
+        for event in events.iter().filter_map(record).chain(of_releases.into_iter().map(stamp)) {
+            if self.sender.receiver_count() > 0 {
+                let _ = self.sender.send(FeedItem::Event(event.formatted()));
             }
-            let _ = self.sender.send(FeedItem::Event(event));
+            if !event.is_about(ENDPOINT) {
+                history.push(event);
+            }
         }
     }
 
@@ -169,7 +175,7 @@ fn known_endpoints(state: &State) -> KnownEndpoints {
 
 #[derive(Default)]
 struct KnownObjects {
-    nodes: BTreeMap<NodeId, Node>,
+    nodes: BTreeMap<NodeId, Arc<Node>>,
     networks: BTreeMap<NetworkId, String>,
     /// `None` while nobody watches.
     endpoints: Option<KnownEndpoints>,
@@ -182,7 +188,7 @@ struct KnownObjects {
 impl KnownObjects {
     fn of(state: &State) -> Self {
         Self {
-            nodes: state.nodes().map(|node| (node.id, node.clone())).collect(),
+            nodes: state.nodes().filter_map(|node| Some((node.id, state.shared_node(&node.id)?))).collect(),
             networks: state.networks().map(|network| (network.id, network.name().to_string())).collect(),
             endpoints: None,
             failures: TaskFailures::of(state),
@@ -197,18 +203,17 @@ impl KnownObjects {
         }
     }
 
-    /// Updates the known objects and returns the event for watchers. `None` for internal changes, and for those that another event
+    fn record_node(&mut self, state: &State, id: &NodeId, at_ms: u64) -> Option<NodeChange> {
+        let now = state.shared_node(id)?;
+        NodeChange::between(self.nodes.insert(*id, now.clone()), now, at_ms)
+    }
+
+    /// Updates the other known objects and returns the event for watchers. `None` for internal changes, and for those that another event
     /// of the same entry covers.
     fn record_change(&mut self, state: &State, change: &Event) -> Option<ClusterEvent> {
         match *change {
-            Event::NodeChanged(id) => {
-                let now = state.node(&id)?.clone();
-                let reported = node_event(self.nodes.get(&id), &now);
-                self.nodes.insert(id, now);
-                reported
-            }
             Event::NodeRemoved(id) => {
-                let host = self.nodes.remove(&id).map(|node| node.hostname).unwrap_or_default();
+                let host = self.nodes.remove(&id).map(|node| node.hostname.clone()).unwrap_or_default();
                 Some(event("node", "remove", id.as_str(), &host, []))
             }
             Event::NetworkCreated(id) => {
@@ -243,7 +248,8 @@ impl KnownObjects {
             Event::FileChanged(id) => self.file_event(state, id),
             Event::SettingsChanged => Some(cluster_event(state, "update")),
             Event::LockChanged => Some(cluster_event(state, "lock")),
-            Event::ManagersChanged
+            Event::NodeChanged(_)
+            | Event::ManagersChanged
             | Event::MemberChanged(_)
             | Event::IncarnationChanged(_)
             | Event::KeyGenerationsChanged
@@ -322,7 +328,7 @@ fn endpoint_details(endpoint: &Endpoint) -> KnownEndpoint {
     KnownEndpoint { name: endpoint.name.to_string(), addresses: addresses.join(",") }
 }
 
-fn event<const N: usize>(
+pub(super) fn event<const N: usize>(
     object: &str,
     action: &str,
     id: &str,
@@ -374,7 +380,7 @@ fn service_changes(before: &KnownService, now: &KnownService) -> BTreeMap<String
 }
 
 /// `KEY.old` and `KEY.new` for each value that has changed. Both arrays have the same keys in the same order.
-fn changed_pairs<const N: usize>(
+pub(super) fn changed_pairs<const N: usize>(
     before: [(&str, String); N],
     now: [(&str, String); N],
 ) -> BTreeMap<String, String> {
@@ -388,114 +394,11 @@ fn changed_pairs<const N: usize>(
     attributes
 }
 
-/// Compares a node's records. `KEY.old` and `KEY.new` have the changed values, as in Docker's events. If only the
-/// message of a Ready node changes, the event is `trouble` or `trouble-over`, so that people can wait for it.
-fn node_event(before: Option<&Node>, now: &Node) -> Option<ClusterEvent> {
-    let with_action = |action: &str| event("node", action, now.id.as_str(), &now.hostname, []);
-    let Some(before) = before else {
-        let attributes = [("role", now.role.to_string()), ("address", now.addr.to_string())];
-        return Some(event("node", "create", now.id.as_str(), &now.hostname, attributes));
-    };
-    let attributes = node_changes(before, now);
-    if !attributes.is_empty() {
-        return Some(ClusterEvent { attributes, ..with_action("update") });
-    }
-    let has_new_message = now.status.state == NodeState::Ready && now.status.message != before.status.message;
-    if !has_new_message {
-        return None;
-    }
-    if now.status.message.is_empty() {
-        return Some(with_action("trouble-over"));
-    }
-    Some(event("node", "trouble", now.id.as_str(), &now.hostname, [("message", now.status.message.clone())]))
-}
-
-fn node_changes(before: &Node, now: &Node) -> BTreeMap<String, String> {
-    let in_raft = |node: &Node| node.manager.as_ref().map_or("none".into(), |m| m.member.to_string());
-    let attributes_of = |node: &Node| {
-        [
-            ("state", node.status.state.to_string()),
-            ("role", node.role.to_string()),
-            ("availability", node.availability.to_string()),
-            ("manager", in_raft(node)),
-            ("address", node.addr.to_string()),
-            ("hostname", node.hostname.clone()),
-            ("version", node.version.clone()),
-            ("labels", joined_labels(&node.labels)),
-        ]
-    };
-    let mut attributes = changed_pairs(attributes_of(before), attributes_of(now));
-    // Each changed label also gets an attribute of its own, because in the joined text the one label `note=x,rack=7`
-    // looks like two.
-    attributes.extend(label_attributes("old", &before.labels, &now.labels));
-    attributes.extend(label_attributes("new", &now.labels, &before.labels));
-    if attributes.contains_key("state.new") && !now.status.message.is_empty() {
-        attributes.insert("message".to_owned(), now.status.message.clone());
-    }
-    attributes
-}
-
-/// `label.KEY.SIDE` for each of `labels` that is missing in `others`, or has another value there.
-fn label_attributes(side: &str, labels: &Labels, others: &Labels) -> Vec<(String, String)> {
-    let changed = labels.iter().filter(|label| !others.iter().any(|other| other == *label));
-    changed.map(|(key, value)| (format!("label.{key}.{side}"), value.to_string())).collect()
-}
-
-fn joined_labels(labels: &Labels) -> String {
-    let pairs: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    pairs.join(",")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use swarm_model::NodeState;
     use swarm_state::{Command, Entry};
-
-    fn node() -> Node {
-        let state = crate::testing::with_managers(&[1]);
-        state.nodes().next().unwrap().clone()
-    }
-
-    fn with(state: NodeState, message: &str) -> Node {
-        let mut node = node();
-        (node.status.state, node.status.message) = (state, message.into());
-        node
-    }
-
-    #[test]
-    fn each_changed_label_is_an_attribute() {
-        let labelled = |pairs: &[(&str, &str)]| Node {
-            labels: pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),
-            ..node()
-        };
-        let one = labelled(&[("a", "1"), ("note", "x,rack=7")]);
-        let two = labelled(&[("a", "1"), ("note", "x"), ("rack", "7")]);
-        let made: Vec<_> = node_changes(&one, &two).iter().map(|(k, v)| format!("{k}={v}")).collect();
-        assert_eq!(made, ["label.note.new=x", "label.note.old=x,rack=7", "label.rack.new=7"]);
-    }
-
-    #[test]
-    fn node_update_event_has_old_and_new_values() {
-        let made = node_event(None, &node()).unwrap();
-        assert_eq!((made.r#type.as_str(), made.action.as_str()), ("node", "create"));
-        let down = node_event(Some(&with(NodeState::Ready, "")), &with(NodeState::Down, "silent")).unwrap();
-        assert_eq!(down.action, "update");
-        let made: Vec<_> = down.attributes.iter().map(|(k, v)| format!("{k}={v}")).collect();
-        assert_eq!(made, ["message=silent", "state.new=down", "state.old=ready"]);
-        assert_eq!(node_event(Some(&node()), &node()), None);
-    }
-
-    #[test]
-    fn trouble_of_a_ready_node_begins_and_ends() {
-        let (healthy, unhealthy) = (with(NodeState::Ready, ""), with(NodeState::Ready, "no certificate"));
-        let began = node_event(Some(&healthy), &unhealthy).unwrap();
-        assert_eq!(
-            (began.action.as_str(), began.attributes["message"].as_str()),
-            ("trouble", "no certificate")
-        );
-        assert_eq!(node_event(Some(&unhealthy), &healthy).unwrap().action, "trouble-over");
-        assert_eq!(node_event(Some(&unhealthy), &unhealthy), None);
-    }
 
     #[test]
     fn history_has_the_latest_events_from_before_the_watch() {

@@ -2,6 +2,7 @@
 //!
 //! Failures of tasks have their own limit, so that a crash loop does not displace the events of services and nodes.
 
+use super::node_events::NodeChange;
 use super::task_failures::TASK;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,6 +10,33 @@ use swarm_proto::v1::{ClusterEvent, EventHistoryStart, WatchEventsResponse};
 
 /// The limit applies to the events of tasks, and again to all others.
 const MAX_EVENTS: usize = 1000;
+
+#[derive(Clone)]
+pub enum KeptEvent {
+    Formatted(Arc<ClusterEvent>),
+    OfNode(NodeChange),
+}
+
+impl KeptEvent {
+    pub fn formatted(&self) -> Arc<ClusterEvent> {
+        match self {
+            Self::Formatted(event) => event.clone(),
+            Self::OfNode(change) => Arc::new(change.to_event()),
+        }
+    }
+
+    /// `kind`: a type of event, other than that of nodes.
+    pub fn is_about(&self, kind: &str) -> bool {
+        matches!(self, Self::Formatted(event) if event.r#type == kind)
+    }
+
+    fn at_ms(&self) -> u64 {
+        match self {
+            Self::Formatted(event) => event.at_ms,
+            Self::OfNode(change) => change.at_ms,
+        }
+    }
+}
 
 #[derive(Clone, Default)]
 pub struct EventHistory {
@@ -22,18 +50,18 @@ pub struct EventHistory {
 
 #[derive(Clone, Default)]
 struct EventQueue {
-    events: VecDeque<(u64, Arc<ClusterEvent>)>,
+    events: VecDeque<(u64, KeptEvent)>,
     /// Events before this time may be missing.
     start_ms: u64,
 }
 
 impl EventHistory {
-    pub fn push(&mut self, event: Arc<ClusterEvent>) {
-        let queue = if event.r#type == TASK { &mut self.tasks } else { &mut self.objects };
+    pub fn push(&mut self, event: KeptEvent) {
+        let queue = if event.is_about(TASK) { &mut self.tasks } else { &mut self.objects };
         if queue.events.len() >= MAX_EVENTS
             && let Some((_, dropped)) = queue.events.pop_front()
         {
-            queue.start_ms = queue.start_ms.max(dropped.at_ms.saturating_add(1));
+            queue.start_ms = queue.start_ms.max(dropped.at_ms().saturating_add(1));
         }
         self.count += 1;
         queue.events.push_back((self.count, event));
@@ -65,16 +93,16 @@ impl EventHistory {
         let start = response.history_start.unwrap_or_default();
         history.objects.start_ms = start.objects_ms;
         history.tasks.start_ms = start.tasks_ms;
-        response.history.into_iter().for_each(|event| history.push(Arc::new(event)));
+        response.history.into_iter().for_each(|event| history.push(KeptEvent::Formatted(Arc::new(event))));
         history
     }
 
     /// The events at or after `since_ms`, in the order of the log.
     pub fn since(&self, since_ms: u64) -> Vec<ClusterEvent> {
         let all = self.objects.events.iter().chain(&self.tasks.events);
-        let mut events: Vec<_> = all.filter(|(_, event)| event.at_ms >= since_ms).collect();
+        let mut events: Vec<_> = all.filter(|(_, event)| event.at_ms() >= since_ms).collect();
         events.sort_by_key(|(number, _)| *number);
-        events.into_iter().map(|(_, event)| ClusterEvent::clone(event)).collect()
+        events.into_iter().map(|(_, event)| Arc::unwrap_or_clone(event.formatted())).collect()
     }
 
     pub fn start(&self, now_ms: u64) -> EventHistoryStart {
@@ -89,8 +117,8 @@ impl EventHistory {
 mod tests {
     use super::*;
 
-    fn event(kind: &str, at_ms: u64) -> Arc<ClusterEvent> {
-        Arc::new(ClusterEvent { r#type: kind.into(), at_ms, ..ClusterEvent::default() })
+    fn event(kind: &str, at_ms: u64) -> KeptEvent {
+        KeptEvent::Formatted(Arc::new(ClusterEvent { r#type: kind.into(), at_ms, ..ClusterEvent::default() }))
     }
 
     #[test]

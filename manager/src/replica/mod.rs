@@ -5,6 +5,7 @@ mod address_refusals;
 mod event_feed;
 mod event_history;
 pub mod member_file;
+mod node_events;
 mod recent_events;
 mod release_events;
 mod release_status;

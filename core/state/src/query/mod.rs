@@ -64,6 +64,11 @@ impl State {
         self.tables.nodes.get(id).map(|node| &**node)
     }
 
+    /// Like [`Self::node`], for a caller that keeps the record.
+    pub fn shared_node(&self, id: &NodeId) -> Option<Arc<Node>> {
+        self.tables.nodes.get(id).cloned()
+    }
+
     /// Sorted by id.
     pub fn nodes(&self) -> impl ExactSizeIterator<Item = &Node> {
         self.tables.nodes.values().map(|node| &**node)
