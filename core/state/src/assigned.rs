@@ -25,6 +25,12 @@ pub enum AffectedNodes {
 impl State {
     /// The complete assignment of `node` at this state's revision.
     pub fn assigned(&self, node: &NodeId) -> NodeAssignment {
+        let members = self.nodes().filter_map(|node| Some((node.id, self.member(node)?))).collect();
+        NodeAssignment { members, ..self.assigned_without_members(node) }
+    }
+
+    /// The members are the same for all nodes, and most of an assignment in a large cluster.
+    pub fn assigned_without_members(&self, node: &NodeId) -> NodeAssignment {
         let networks: BTreeSet<NetworkId> = self.assigned_networks(node).collect();
         let endpoints = || networks.iter().flat_map(|id| self.endpoints_on(id));
         let peers: BTreeSet<NodeId> = endpoints().map(|endpoint| endpoint.node).collect();
@@ -49,7 +55,7 @@ impl State {
             networks: networks.iter().filter_map(|id| Some((*id, self.network(id)?.clone()))).collect(),
             endpoints: endpoints().map(|endpoint| (endpoint.id, endpoint.clone())).collect(),
             peers: peers.iter().filter_map(|id| Some((*id, self.peer(id)?))).collect(),
-            members: self.nodes().filter_map(|node| Some((node.id, self.member(node)?))).collect(),
+            members: BTreeMap::new(),
             pairs: peers.iter().filter_map(|id| Some((*id, pair(self, node, id)?))).collect(),
             tasks: self
                 .task_ids_on(node)
@@ -70,6 +76,11 @@ impl State {
         events.iter().for_each(|event| affected.note_networks(self, node, event));
         events.iter().for_each(|event| affected.note_objects(self, node, event));
         affected.changes(self, node)
+    }
+
+    /// The change that gives any node the current state of this member.
+    pub fn member_change(&self, id: NodeId) -> Change {
+        self.node(&id).and_then(|node| self.member(node)).map_or(Change::DropMember(id), Change::PutMember)
     }
 
     /// The nodes for which `changes_for` needs to be called. The cost grows with the number of nodes on the networks concerned.
@@ -350,12 +361,7 @@ impl AffectedObjects {
                 .stack_service(network, &id)
                 .map_or(Change::DropStackService(network, id), Change::PutStackService)
         }));
-        changes.extend(self.members.iter().map(
-            |id| match state.node(id).and_then(|node| state.member(node)) {
-                Some(member) => Change::PutMember(member),
-                None => Change::DropMember(*id),
-            },
-        ));
+        changes.extend(self.members.iter().map(|id| state.member_change(*id)));
         changes.extend(self.pairs.iter().filter(|id| *id != node).map(|id| match pair(state, node, id) {
             Some(pair) => Change::PutPair(pair),
             None => Change::DropPair(*id),

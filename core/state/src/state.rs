@@ -374,7 +374,7 @@ impl State {
     }
 
     /// The node as a gossip member. `None` if it has left.
-    pub(crate) fn member(&self, node: &Node) -> Option<Member> {
+    pub fn member(&self, node: &Node) -> Option<Member> {
         let addr = self.gossip_addr(node);
         let answers_checks = node.features.min(self.feature_level()) >= REACHABILITY_LEVEL;
         let path_target = answers_checks

@@ -2,25 +2,30 @@
 
 use std::collections::VecDeque;
 use swarm_model::Revision;
-use swarm_state::Event;
 
 /// Maximum number of events that are kept. The limit is high, because thousands of nodes may join within moments.
 const MAX_EVENTS: usize = 16_384;
 
-#[derive(Debug, Default)]
-pub struct RecentEvents {
+#[derive(Debug)]
+pub struct RecentEvents<T> {
     /// Every event after this revision is in the list.
     complete_after: Revision,
-    events: VecDeque<(Revision, Event)>,
+    events: VecDeque<(Revision, T)>,
 }
 
-impl RecentEvents {
-    /// Begins again, for a state of this revision.
-    pub fn restart_at(&mut self, revision: Revision) {
-        *self = Self { complete_after: revision, events: VecDeque::new() };
+impl<T> Default for RecentEvents<T> {
+    fn default() -> Self {
+        Self::starting_at(0)
+    }
+}
+
+impl<T> RecentEvents<T> {
+    /// For a state of this revision.
+    pub fn starting_at(revision: Revision) -> Self {
+        Self { complete_after: revision, events: VecDeque::new() }
     }
 
-    pub fn push(&mut self, index: Revision, event: Event) {
+    pub fn push(&mut self, index: Revision, event: T) {
         if self.events.len() >= MAX_EVENTS
             && let Some((dropped, _)) = self.events.pop_front()
         {
@@ -37,47 +42,43 @@ impl RecentEvents {
     }
 
     /// The events after this revision. `None` if some of them are no longer known.
-    pub fn after(&self, revision: Revision) -> Option<Vec<Event>> {
+    pub fn after(&self, revision: Revision) -> Option<impl Iterator<Item = &T>> {
         if revision < self.complete_after {
             return None;
         }
         let first = self.events.partition_point(|(index, _)| *index <= revision);
-        Some(self.events.range(first..).map(|(_, event)| *event).collect())
+        Some(self.events.range(first..).map(|(_, event)| event))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use swarm_model::NodeId;
 
-    fn event(number: u64) -> Event {
-        let mut random = [0; 16];
-        random[..8].copy_from_slice(&number.to_be_bytes());
-        Event::MemberChanged(NodeId::from_random(random))
+    fn after(recent: &RecentEvents<u64>, revision: Revision) -> Option<Vec<u64>> {
+        Some(recent.after(revision)?.copied().collect())
     }
 
     #[test]
     fn events_after_a_revision_are_complete_or_unknown() {
-        let mut recent = RecentEvents::default();
-        recent.restart_at(10);
-        assert_eq!(recent.after(9), None);
-        assert_eq!(recent.after(10), Some(Vec::new()));
+        let mut recent = RecentEvents::starting_at(10);
+        assert_eq!(after(&recent, 9), None);
+        assert_eq!(after(&recent, 10), Some(Vec::new()));
         // One entry may have several events.
-        [(12, 1), (12, 2), (15, 3)].into_iter().for_each(|(index, number)| recent.push(index, event(number)));
-        assert_eq!(recent.after(10), Some(vec![event(1), event(2), event(3)]));
-        assert_eq!(recent.after(12), Some(vec![event(3)]));
-        assert_eq!(recent.after(20), Some(Vec::new()));
+        [(12, 1), (12, 2), (15, 3)].into_iter().for_each(|(index, number)| recent.push(index, number));
+        assert_eq!(after(&recent, 10), Some(vec![1, 2, 3]));
+        assert_eq!(after(&recent, 12), Some(vec![3]));
+        assert_eq!(after(&recent, 20), Some(Vec::new()));
     }
 
     #[test]
     fn revision_is_outdated_once_half_of_the_space_is_filled() {
         let mut recent = RecentEvents::default();
         let half = MAX_EVENTS as u64 / 2;
-        (1..=half).for_each(|number| recent.push(number, event(number)));
+        (1..=half).for_each(|number| recent.push(number, number));
         assert_eq!([0, 1].map(|revision| recent.forgets_soon(revision)), [true, false]);
-        (half + 1..half * 3).for_each(|number| recent.push(number, event(number)));
-        assert!(recent.after(half * 2 - 1).is_some());
+        (half + 1..half * 3).for_each(|number| recent.push(number, number));
+        assert!(after(&recent, half * 2 - 1).is_some());
         assert_eq!([half * 2 - 1, half * 2].map(|revision| recent.forgets_soon(revision)), [true, false]);
     }
 
@@ -86,8 +87,8 @@ mod tests {
     fn oldest_events_are_dropped() {
         let mut recent = RecentEvents::default();
         let last = MAX_EVENTS as u64 + 5;
-        (1..=last).for_each(|number| recent.push(number, event(number)));
-        assert_eq!(recent.after(4), None);
-        assert_eq!(recent.after(5).map(|events| events.len()), Some(MAX_EVENTS));
+        (1..=last).for_each(|number| recent.push(number, number));
+        assert_eq!(after(&recent, 4), None);
+        assert_eq!(after(&recent, 5).map(|events| events.len()), Some(MAX_EVENTS));
     }
 }

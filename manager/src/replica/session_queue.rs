@@ -64,14 +64,13 @@ impl Queue {
         if is_all_sent { revision.min(self.sent) } else { revision }
     }
 
-    /// Returns all waiting changes as one message, which leads to the state's current revision. `members`: the changes of gossip members
-    /// after the revision `sent`. `even_if_empty`: the node must learn the revision although nothing has changed for it.
-    pub fn take(&mut self, revision: Revision, members: Vec<Change>, even_if_empty: bool) -> Next {
+    /// Returns all waiting changes as one message, which leads to the state's current revision.
+    /// `even_if_empty`: the node must learn the revision although no change waits here.
+    pub fn take(&mut self, revision: Revision, even_if_empty: bool) -> Next {
         if self.has_overflowed {
             return Next::StartOver;
         }
-        let mut changes = std::mem::take(&mut self.changes);
-        changes.extend(members);
+        let changes = std::mem::take(&mut self.changes);
         let must_send_revision = even_if_empty && revision > self.sent;
         if changes.is_empty() && !must_send_revision {
             return Next::Nothing;
@@ -101,13 +100,11 @@ mod tests {
             let mut queue = Queue::starting_at(10);
             let mut held = NodeAssignment { revision: 10, ..NodeAssignment::default() };
             let (mut index, mut pushed, mut taken) = (10, 0, 0);
-            for (count, read, late) in steps {
+            for (count, read, even_if_empty) in steps {
                 index += 1;
                 queue.push(index, (0..count).map(drop_peer).collect());
                 pushed += usize::from(count);
-                let members = if late { vec![drop_peer(9)] } else { Vec::new() };
-                pushed += if read { members.len() } else { 0 };
-                if read && let Next::Incremental(message) = queue.take(index, members, false) {
+                if read && let Next::Incremental(message) = queue.take(index, even_if_empty) {
                     if let Assignment::Incremental { changes, .. } = &*message {
                         taken += changes.len();
                     }
@@ -124,7 +121,7 @@ mod tests {
         for index in 2..(MAX_CHANGES as u64 + 100) {
             queue.push(index, vec![drop_peer(1)]);
         }
-        assert_eq!(queue.take(0, Vec::new(), false), Next::StartOver);
+        assert_eq!(queue.take(0, false), Next::StartOver);
         assert!(queue.changes.capacity() == 0);
     }
 
@@ -142,7 +139,7 @@ mod tests {
         assert_eq!(queue.revision_covering(20), 10);
         queue.push(15, vec![drop_peer(1)]);
         assert_eq!(queue.revision_covering(20), 20, "the change is still queued");
-        queue.take(25, Vec::new(), false);
+        queue.take(25, false);
         assert_eq!((queue.revision_covering(20), queue.revision_covering(30)), (20, 25));
     }
 
@@ -150,15 +147,15 @@ mod tests {
     fn changes_before_the_sent_revision_are_ignored() {
         let mut queue = Queue::starting_at(90_000);
         queue.push(89_999, vec![drop_peer(1)]);
-        assert_eq!(queue.take(0, Vec::new(), false), Next::Nothing);
+        assert_eq!(queue.take(0, false), Next::Nothing);
     }
 
     #[test]
     fn outdated_node_learns_the_revision_without_changes() {
         let mut queue = Queue::starting_at(1);
-        assert_eq!(queue.take(9_000, Vec::new(), false), Next::Nothing);
+        assert_eq!(queue.take(9_000, false), Next::Nothing);
         let empty = Assignment::Incremental { applies_to: 1, results_in: 9_000, changes: Vec::new() };
-        assert_eq!(queue.take(9_000, Vec::new(), true), Next::Incremental(Box::new(empty)));
-        assert_eq!(queue.take(9_000, Vec::new(), true), Next::Nothing);
+        assert_eq!(queue.take(9_000, true), Next::Incremental(Box::new(empty)));
+        assert_eq!(queue.take(9_000, true), Next::Nothing);
     }
 }

@@ -3,11 +3,12 @@
 use super::recent_events::RecentEvents;
 use super::session_queue::{Next, Queue};
 use super::session_requests::{NotSent, SessionQuestions};
+use super::shared_members::{EncodedMembers, SharedMembers};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use swarm_model::{Change, NodeId, Revision, SessionId};
+use swarm_model::{Assignment, Change, NodeId, Revision, SessionId};
 use swarm_proto::v1;
 use swarm_state::{AffectedNodes, Event, State};
 use tokio::sync::{Notify, watch};
@@ -82,10 +83,6 @@ impl Outbox {
         self.wakeup.notify_one();
     }
 
-    pub fn restart_at(&self, revision: Revision) {
-        *self.queue.lock() = Queue::starting_at(revision);
-    }
-
     pub fn set_programmed(&self, revision: Revision) {
         self.programmed.send_replace(revision);
     }
@@ -133,6 +130,14 @@ impl Outbox {
     }
 }
 
+/// An assignment for one session.
+#[derive(Debug)]
+pub struct Delivery {
+    pub assignment: Assignment,
+    /// Those that `assignment` lacks.
+    pub members: EncodedMembers,
+}
+
 #[derive(Debug, Default)]
 pub struct SessionRegistry {
     sessions: Mutex<Sessions>,
@@ -142,9 +147,9 @@ pub struct SessionRegistry {
 struct Sessions {
     open: BTreeMap<NodeId, Arc<Outbox>>,
     /// The latest events, for nodes that had a session with another manager a moment ago.
-    recent: RecentEvents,
-    /// Changes of gossip members. They concern every session, so they are kept once and not in each queue.
-    members: RecentEvents,
+    recent: RecentEvents<Event>,
+    /// They concern every session, so they are kept once and not in each queue.
+    members: SharedMembers,
     /// When changes of members last woke all sessions.
     woken: Option<Instant>,
     stopping: bool,
@@ -226,12 +231,14 @@ impl SessionRegistry {
                 sessions.recent.push(index, *event);
             }
         }
-        let (members, others): (Vec<Event>, Vec<Event>) =
-            events.iter().copied().partition(|event| matches!(event, Event::MemberChanged(_)));
-        if !members.is_empty() {
-            for event in members {
-                sessions.members.push(index, event);
+        let mut others = Vec::new();
+        for event in events {
+            match event {
+                Event::MemberChanged(node) => sessions.members.note_change(state, index, *node),
+                other => others.push(*other),
             }
+        }
+        if others.len() < events.len() {
             sessions.wake_for_members(Instant::now());
         }
         sessions.queue_changes(state, index, &others);
@@ -239,29 +246,41 @@ impl SessionRegistry {
 
     /// The changes that lead from `node`'s assignment at this revision to the current one. `None` if some are no longer known.
     pub fn changes_after(&self, state: &State, node: &NodeId, revision: Revision) -> Option<Vec<Change>> {
-        let events = self.sessions.lock().recent.after(revision)?;
+        let events: Vec<Event> = self.sessions.lock().recent.after(revision)?.copied().collect();
         Some(state.changes_for(node, &events))
     }
 
-    /// Returns what a session has to send next. `state` is the current state.
-    pub fn take(&self, state: &State, node: &NodeId, outbox: &Outbox) -> Next {
+    /// `state` is the current state.
+    pub fn complete(&self, state: &State, node: &NodeId) -> Delivery {
+        let assignment = Assignment::Complete(state.assigned_without_members(node));
+        Delivery { assignment, members: self.sessions.lock().members.all() }
+    }
+
+    /// Returns what a session has to send next: the changes since its last assignment, or a complete one if there were too many.
+    /// `state` is the current state.
+    pub fn take(&self, state: &State, node: &NodeId, outbox: &Outbox) -> Option<Delivery> {
         let sent = outbox.queue.lock().sent();
         // A node can resume with another manager only from a revision whose later events are still known. So an idle node gets the
         // current revision before those events are dropped.
-        let (member_events, must_send_revision) = {
-            let sessions = self.sessions.lock();
-            (sessions.members.after(sent), sessions.recent.forgets_soon(sent))
-        };
-        let Some(member_events) = member_events else { return Next::StartOver };
-        let changes = state.changes_for(node, &member_events);
-        outbox.queue.lock().take(state.revision(), changes, must_send_revision)
+        let must_send_revision = self.sessions.lock().recent.forgets_soon(sent);
+        let members = self.sessions.lock().members.changed_after(sent);
+        if let Some(members) = members {
+            let next = outbox.queue.lock().take(state.revision(), must_send_revision || !members.is_empty());
+            match next {
+                Next::Nothing => return None,
+                Next::Incremental(assignment) => return Some(Delivery { assignment: *assignment, members }),
+                Next::StartOver => {}
+            }
+        }
+        *outbox.queue.lock() = Queue::starting_at(state.revision());
+        Some(self.complete(state, node))
     }
 
-    /// Makes every session start again with a complete assignment of this revision or a later one.
-    pub fn restart_all(&self, revision: Revision) {
+    /// Makes every session start again with a complete assignment of this state or a later one.
+    pub fn restart_all(&self, state: &State) {
         let mut sessions = self.sessions.lock();
-        sessions.recent.restart_at(revision);
-        sessions.members.restart_at(revision);
+        sessions.recent = RecentEvents::starting_at(state.revision());
+        sessions.members = SharedMembers::of(state);
         for outbox in sessions.open.values() {
             outbox.queue.lock().overflow();
             outbox.wake();

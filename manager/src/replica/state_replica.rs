@@ -4,8 +4,7 @@ use super::address_refusals::AddressRefusals;
 use super::event_feed::{EventFeed, Watcher};
 use super::event_history::EventHistory;
 use super::service_changes::ServiceChanges;
-use super::session_queue::Next;
-use super::session_registry::{Outbox, SessionRegistry};
+use super::session_registry::{Delivery, Outbox, SessionRegistry};
 use parking_lot::RwLock;
 use std::sync::Arc;
 use swarm_model::{Assignment, ClusterSettings, Epoch, Node, NodeId, NodeState, Revision, Role, SessionId};
@@ -108,7 +107,7 @@ impl StateReplica {
     pub fn replace(&self, state: State) {
         let mut current = self.state.write();
         *current = state;
-        self.sessions.restart_all(current.revision());
+        self.sessions.restart_all(&current);
         self.event_feed.reset(&current);
         self.service_changes.note_all();
         let (revision, settings) = (current.revision(), snapshot_settings(&current));
@@ -169,11 +168,14 @@ impl StateReplica {
         node: NodeId,
         session: SessionId,
         known: Option<(Epoch, Revision)>,
-    ) -> (Assignment, Arc<Outbox>) {
+    ) -> (Delivery, Arc<Outbox>) {
         let state = self.state.read();
         let incremental =
             known.and_then(|(epoch, revision)| self.changes_since(&state, node, epoch, revision));
-        let first = incremental.unwrap_or_else(|| Assignment::Complete(state.assigned(&node)));
+        let first = match incremental {
+            Some(assignment) => Delivery { assignment, members: Vec::new() },
+            None => self.sessions.complete(&state, &node),
+        };
         (first, self.sessions.open(node, session, state.revision()))
     }
 
@@ -194,19 +196,9 @@ impl StateReplica {
         Some(Assignment::Incremental { applies_to, results_in, changes })
     }
 
-    /// Returns the next assignment that a session has to send: the changes since the last one, or a complete assignment if
-    /// there were too many.
-    pub fn next_assignment(&self, node: NodeId, outbox: &Outbox) -> Option<Assignment> {
-        let state = self.state.read();
-        match self.sessions.take(&state, &node, outbox) {
-            Next::Nothing => None,
-            Next::Incremental(changes) => Some(*changes),
-            Next::StartOver => {
-                let complete = state.assigned(&node);
-                outbox.restart_at(complete.revision);
-                Some(Assignment::Complete(complete))
-            }
-        }
+    /// Returns the next assignment that a session has to send.
+    pub fn next_assignment(&self, node: NodeId, outbox: &Outbox) -> Option<Delivery> {
+        self.sessions.take(&self.state.read(), &node, outbox)
     }
 }
 
@@ -246,9 +238,58 @@ fn concerns_networks(event: &Event) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{node_id, with_managers};
+    use crate::testing::{node_id, with_managers, worker};
+    use prost::Message;
+    use std::collections::BTreeSet;
     use std::time::{Duration, Instant};
-    use swarm_state::Command;
+    use swarm_model::NodeAssignment;
+    use swarm_proto::{AssignmentDecoder, AssignmentEncoder, v1};
+    use swarm_state::{AdmitNode, Command};
+
+    fn as_received(Delivery { assignment, members }: Delivery) -> Assignment {
+        let bytes = [AssignmentEncoder::default().encode(&assignment).encode_to_vec(), members].concat();
+        let message = v1::ManagerMessage::decode(bytes.as_slice()).unwrap();
+        AssignmentDecoder::default().decode(message).unwrap().unwrap()
+    }
+
+    fn admit(number: u8) -> Command {
+        let node = worker(number, NodeState::Pending);
+        Command::AdmitNode(AdmitNode {
+            node: node.id,
+            hostname: node.hostname,
+            role: node.role,
+            availability: node.availability,
+            labels: node.labels,
+            addr: node.addr,
+            data_path_addr: node.data_path_addr,
+            version: node.version,
+            features: node.features,
+        })
+    }
+
+    #[test]
+    fn shared_members_arrive_as_part_of_each_assignment() {
+        let replica = StateReplica::default();
+        replica.replace(with_managers(&[1, 2]));
+        let me = node_id(1);
+        let open = |number| replica.open_session(me, SessionId::from_random([number; 16]), None);
+        let apply = |command| {
+            replica.apply(replica.read(State::revision) + 1, &Entry { request: None, now_ms: 1, command })
+        };
+        let (first, outbox) = open(1);
+        let mut held = NodeAssignment::default();
+        held.apply(as_received(first)).unwrap();
+        assert_eq!(held.members.len(), 2);
+
+        for command in [admit(3), admit(4), Command::RemoveNode { node: node_id(3), force: true }] {
+            apply(command);
+        }
+        held.apply(as_received(replica.next_assignment(me, &outbox).unwrap())).unwrap();
+        assert!(held.members.keys().eq(&BTreeSet::from([1, 2, 4].map(node_id))));
+        assert_eq!(held, replica.read(|state| state.assigned(&me)));
+        assert!(replica.next_assignment(me, &outbox).is_none());
+        assert_eq!(as_received(open(2).0), Assignment::Complete(held));
+    }
 
     #[test]
     fn receiver_that_borrows_a_value_can_read_the_state() {

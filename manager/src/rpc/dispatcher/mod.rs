@@ -1,6 +1,7 @@
 //! Accepts worker sessions and serves them from this manager's own copy of the state.
 
 mod admission;
+mod frames;
 mod incarnation;
 mod leave;
 mod node_problem;
@@ -16,11 +17,11 @@ use crate::access::{ApiListener, Authorized, Method};
 use crate::peers::epochs;
 use crate::rpc::node_requests::ask;
 use crate::rpc::{Admitted, ManagerContext, Records, calling_node};
-use futures::StreamExt;
-use futures::stream::Map;
+use frames::Outgoing;
+use futures::stream::Empty;
 use parking_lot::Mutex;
 use registration::{Registration, ThisManager};
-use session::{LiveSession, Outgoing};
+use session::LiveSession;
 use session_limiter::SessionLimiter;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -34,7 +35,6 @@ use swarm_proto::{ErrorReason, v1};
 use swarm_state::{Command, MAX_RELEASES_PER_COMMAND};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 /// A worker must register within this time after it opened its stream.
@@ -52,32 +52,14 @@ pub struct DispatcherService {
 
 #[tonic::async_trait]
 impl Dispatcher for DispatcherService {
-    type SessionStream = Map<ReceiverStream<Outgoing>, fn(Outgoing) -> Result<v1::ManagerMessage, Status>>;
+    type SessionStream = Empty<Result<v1::ManagerMessage, Status>>;
 
+    /// [`SessionServer`] calls `open_session` instead.
     async fn session(
         &self,
-        request: Request<Streaming<v1::WorkerMessage>>,
+        _: Request<Streaming<v1::WorkerMessage>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
-        let Admitted { permit, addr, .. } =
-            self.ctx.access.admit(ApiListener::Tls, Method::Session, request).await?;
-        let (permit, mut inbound) = permit.split();
-        if let Some(why) = self.ctx.replica.sessions().refusal() {
-            return Err(Status::unavailable(why.sentence()));
-        }
-        let given = first_message(&mut inbound).await?;
-        let connection = addr.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-        let registration = Registration::read(calling_node(&permit)?, connection, given)?;
-        let node = registration.node;
-        let node_revision = self.ctx.replica.read(|state| state.node(&node).map_or(0, |node| node.revision));
-        let admitted = self.session_limiter.lock().admit(node, node_revision, Instant::now());
-        admitted.map_err(|e| Status::unavailable(e.to_string()))?;
-        let session = register(&self.ctx, &permit, &registration).await?;
-        takeover::take_over_endpoints(&self.ctx, &permit, &registration).await?;
-        release_unheld_endpoints(&self.ctx, &permit, &registration).await?;
-        let (out, messages) = mpsc::channel(MESSAGES_IN_FLIGHT);
-        let live = LiveSession::begin(self.ctx.clone(), permit, registration, session, out)?;
-        self.ctx.tasks.spawn(live.run(inbound));
-        Ok(Response::new(ReceiverStream::new(messages).map(|message| Ok(*message?))))
+        Err(Status::internal("a session has reached the wrong server"))
     }
 
     async fn list_dial_backs(
@@ -113,6 +95,32 @@ impl Dispatcher for DispatcherService {
 impl DispatcherService {
     pub fn new(ctx: Arc<ManagerContext>) -> Self {
         Self { ctx, session_limiter: Arc::default() }
+    }
+
+    async fn open_session(
+        &self,
+        request: Request<Streaming<v1::WorkerMessage>>,
+    ) -> Result<mpsc::Receiver<Outgoing>, Status> {
+        let Admitted { permit, addr, .. } =
+            self.ctx.access.admit(ApiListener::Tls, Method::Session, request).await?;
+        let (permit, mut inbound) = permit.split();
+        if let Some(why) = self.ctx.replica.sessions().refusal() {
+            return Err(Status::unavailable(why.sentence()));
+        }
+        let given = first_message(&mut inbound).await?;
+        let connection = addr.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+        let registration = Registration::read(calling_node(&permit)?, connection, given)?;
+        let node = registration.node;
+        let node_revision = self.ctx.replica.read(|state| state.node(&node).map_or(0, |node| node.revision));
+        let admitted = self.session_limiter.lock().admit(node, node_revision, Instant::now());
+        admitted.map_err(|e| Status::unavailable(e.to_string()))?;
+        let session = register(&self.ctx, &permit, &registration).await?;
+        takeover::take_over_endpoints(&self.ctx, &permit, &registration).await?;
+        release_unheld_endpoints(&self.ctx, &permit, &registration).await?;
+        let (out, messages) = mpsc::channel(MESSAGES_IN_FLIGHT);
+        let live = LiveSession::begin(self.ctx.clone(), permit, registration, session, out)?;
+        self.ctx.tasks.spawn(live.run(inbound));
+        Ok(messages)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Runs one worker's session: receives messages, sends assignments and heartbeats, reports how it ended.
 
+use super::frames::{Outgoing, frame};
 use super::incarnation::IncarnationReport;
 use super::node_problem::ProblemReport;
 use super::pairs;
@@ -8,7 +9,7 @@ use super::report::{ReportedEngine, ReportedReadiness, ReportedTasks, ReportedTu
 use super::write_registration;
 use crate::access::Authorized;
 use crate::peers::NoAnswerReport;
-use crate::replica::{EndReason, Outbox};
+use crate::replica::{Delivery, EndReason, Outbox};
 use crate::rpc::ManagerContext;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,8 +29,6 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Status, Streaming};
 
-/// A message to the worker, or why the session ends. Boxed, because a channel allocates 32 slots up front.
-pub type Outgoing = Result<Box<v1::ManagerMessage>, Status>;
 type Out = mpsc::Sender<Outgoing>;
 
 pub struct LiveSession {
@@ -135,13 +134,13 @@ impl LiveSession {
             live.ctx.replica.sessions().close(live.registration.node, &live.outbox);
             return Err(status);
         }
-        live.send_now(v1::ManagerMessage { message: Some(Message::Welcome(welcome)) })?;
+        live.send_now(plain(Message::Welcome(welcome)))?;
         let first = live.encode(first);
         live.send_now(first)?;
         Ok(live)
     }
 
-    fn encode(&mut self, mut assignment: Assignment) -> v1::ManagerMessage {
+    fn encode(&mut self, Delivery { mut assignment, members }: Delivery) -> Outgoing {
         // An older node would end its session whenever it received a change that it cannot read.
         if let Assignment::Incremental { changes, .. } = &mut assignment {
             changes.retain(|change| self.registration.features >= level_to_read(change));
@@ -149,13 +148,13 @@ impl LiveSession {
         let ring = self.ctx.replica.read(|state| state.cluster().map(|cluster| cluster.ring.clone()));
         pairs::add_secrets(&mut assignment, self.registration.node, &ring.unwrap_or_default());
         let reads_shared_specs = self.registration.features >= SHARED_SPECS_LEVEL;
-        if reads_shared_specs { self.encoder.encode(&assignment) } else { (&assignment).into() }
+        let message =
+            if reads_shared_specs { self.encoder.encode(&assignment) } else { (&assignment).into() };
+        frame(&message, &members)
     }
 
-    fn send_now(&self, message: v1::ManagerMessage) -> Result<(), Status> {
-        self.out
-            .try_send(Ok(Box::new(message)))
-            .map_err(|_| Status::aborted("the session's stream is already closed"))
+    fn send_now(&self, message: Outgoing) -> Result<(), Status> {
+        self.out.try_send(message).map_err(|_| Status::aborted("the session's stream is already closed"))
     }
 
     /// Runs until the session ends. Then tells the node why, and records the node as lost if it is.
@@ -208,7 +207,7 @@ impl LiveSession {
                 () = outbox.wait_for_messages(), if !may_have_messages => may_have_messages = true,
                 slot = out.reserve(), if may_have_messages => match (slot, self.next_message()) {
                     (Err(_), _) => return SessionEnd::Closed,
-                    (Ok(slot), Some(message)) => slot.send(Ok(Box::new(message))),
+                    (Ok(slot), Some(message)) => slot.send(message),
                     (Ok(_), None) => may_have_messages = false,
                 },
             }
@@ -270,7 +269,7 @@ impl LiveSession {
         let interval_ms = u64::try_from(self.heartbeat.as_millis()).unwrap_or(u64::MAX);
         let beat = Message::Heartbeat(v1::Heartbeat { now_ms: now_ms(), interval_ms });
         // If the stream is full, the waiting messages show the node that this manager is alive.
-        let _ = self.send_now(v1::ManagerMessage { message: Some(beat) });
+        let _ = self.send_now(plain(beat));
         // Changes of gossip members do not always wake the session.
         self.outbox.wake();
         if self.validity() == SessionValidity::RegisterAgain {
@@ -341,9 +340,9 @@ impl LiveSession {
         }
     }
 
-    fn next_message(&mut self) -> Option<v1::ManagerMessage> {
+    fn next_message(&mut self) -> Option<Outgoing> {
         if let Some(question) = self.outbox.questions.next() {
-            return Some(v1::ManagerMessage { message: Some(Message::Question(question)) });
+            return Some(plain(Message::Question(question)));
         }
         let next = self.ctx.replica.next_assignment(self.registration.node, &self.outbox);
         next.map(|assignment| self.encode(assignment))
@@ -402,6 +401,10 @@ impl LiveSession {
             tracing::debug!(%node, reason = %e, "could not record the loss of a node yet");
         }
     }
+}
+
+fn plain(message: Message) -> Outgoing {
+    frame(&v1::ManagerMessage { message: Some(message) }, &[])
 }
 
 /// The feature level that a node needs to read this change.
