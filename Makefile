@@ -9,7 +9,7 @@ CLIENT := -p swarmctl -p swarm-stack -p swarm-hosts
 
 # Debian packages for `make test`, and the additional ones for `make test-full`.
 PACKAGES := systemd iproute2 nftables iptables iputils-ping procps dnsutils curl wget openssl pebble busybox-static strace e2fsprogs docker.io containernetworking-plugins shellcheck mypy pyflakes3 wireguard-go tcpdump postgresql restic
-FULL_PACKAGES := iperf3 podman crun ufw firewalld dbus rpm lintian binutils clang llvm libbpf-dev testssl.sh nginx sqlite3 xfsprogs
+FULL_PACKAGES := iperf3 podman crun ufw firewalld dbus rpm lintian binutils testssl.sh nginx sqlite3 xfsprogs
 # For the link between two regions.
 FULL_PACKAGES += vde-switch vde-wirefilter
 # For the servers on which `swarmctl host` is tested.
@@ -43,7 +43,7 @@ FUZZ_TARGETS := token csr dns_query assignment_chain log_record snapshot state_f
 # They build without tonic and openraft, whose users take minutes to compile.
 CORE := swarm-model swarm-release swarm-state swarm-overlay swarm-gossip swarm-health swarm-codec swarm-spec swarm-services swarm-planner swarm-deployer swarm-hosts swarm-stack swarm-http
 
-.PHONY: help proto bpf build install package dist demo quick lint check advisories test test-one test-client test-full test-engines test-vm test-arm64 test-arm64-cluster build-macos bench bench-vm chaos soak crash fuzz sim planted fmt lint-scripts packages full-packages bench-packages clean
+.PHONY: help proto build install package dist demo quick lint check advisories test test-one test-client test-full test-engines test-vm test-arm64 test-arm64-cluster build-macos bench bench-vm chaos soak crash fuzz sim planted fmt lint-scripts packages full-packages bench-packages clean
 
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "make %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -51,9 +51,6 @@ help: ## list the targets
 proto: ## generate the Rust code of the .proto files again
 	cargo run --locked --manifest-path proto/generate/Cargo.toml --target-dir target/proto
 	scripts/proto.sh --write
-
-bpf: ## compile the program of the fast path again (needs Debian's clang, llvm and libbpf-dev)
-	scripts/bpf.sh --write
 
 build: ## build the release programs: target/release/swarmd, swarmctl and swarm-cni
 	cargo build --release --locked $(PROGRAMS)
@@ -85,7 +82,6 @@ quick: $(DENY)
 	scripts/fixes.py
 	scripts/planted.sh --check
 	scripts/proto.sh
-	scripts/bpf.sh
 	$(DENY) --locked --all-features check --hide-inclusion-graph bans licenses sources
 	scripts/no-os.sh
 
@@ -127,7 +123,6 @@ test-client: ## test only swarmctl; also works on a Mac
 	PROPTEST_RNG_SEED=1 cargo test --locked --no-fail-fast $(CLIENT)
 
 test-full: full-packages quick lint-scripts $(NEXTEST) ## also run slow and timed tests, chaos and the demo, with a fresh seed or SEED=n (root)
-	scripts/bpf.sh --build
 	$(BUILD_TESTS)
 	status=0; $(WITH_NEXTEST) $(WITH_DOCKER) scripts/run_tests.py full $(SEED:%=--seed %) || status=1; \
 	  DEMO_STRICT=1 SWARM_BIN_DIR=$(CURDIR)/target/debug $(WITH_DOCKER) deploy/demo.sh && exit $$status

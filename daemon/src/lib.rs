@@ -103,6 +103,11 @@ fn start(config: args::Config, filter: log::LogFilter) -> anyhow::Result<()> {
     if let Err(error) = helper::raise_file_limit() {
         tracing::warn!("{error:#}");
     }
+    if config.sets_fast_path {
+        tracing::warn!(
+            "the setting `fast-path` has no effect, because swarmd no longer has a fast path; remove it"
+        );
+    }
     if let Some(pid) = config.host_pid {
         swarm_worker::make_names_in_mounts_of(pid)?;
     }

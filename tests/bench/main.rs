@@ -104,7 +104,6 @@ const GROUPS: &[(&str, &str, Measure)] = &[
     ("stalled", "a manager's memory with stalled streams at every limit", stalled_streams::rows),
     ("planning", "what the leader's decisions about services cost", planning::rows),
     ("tcp", "TCP and round trips against a manual VXLAN overlay", throughput::rows),
-    ("fast-path", "TCP and round trips with the fast path on and off", throughput::fast_path),
     (
         "published",
         "requests through a published port against Docker's and a manual NAT rule",

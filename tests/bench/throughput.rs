@@ -1,4 +1,4 @@
-//! Measures TCP throughput and round trips between two hosts, against a manual overlay and against our own without the fast path.
+//! Measures TCP throughput and round trips between two hosts, against a manual overlay.
 
 use crate::echo::Echo;
 use crate::interrupt;
@@ -7,17 +7,15 @@ use crate::peers::handmade;
 use crate::report::Row;
 use crate::rig::Rig;
 use crate::stats::{Sample, in_turn, short};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use std::net::Ipv4Addr;
 use std::path::Path;
-use swarm_tests::world::start_cluster;
 use swarm_tests::{Host, eventually};
 
 const PAIRS: usize = 7;
 const SECONDS: u32 = 2;
 const ECHOES: usize = 4000;
 const BY_HAND: &str = "manual VXLAN";
-const FAST_PATH_OFF: &str = "fast path off";
 
 /// Two overlays. Each has two ends, and an iperf3 server at the second one.
 pub struct Overlays<'r> {
@@ -71,53 +69,6 @@ fn detach_ends(hosts: [&Host; 2]) -> Result<()> {
         host.sh(&format!("ip netns del end-{}", host.name))?.ok()?;
     }
     hosts[0].ctl("network rm wire")?.ok().map(drop)
-}
-
-/// Compares the usual cluster with a second one whose daemons run with `--fast-path=off`.
-pub fn fast_path(rig: &Rig) -> Result<Vec<Row>> {
-    let second = rig.etcd_hosts();
-    let ([a, b, ..], [c, d, ..]) = (rig.cluster()?, second) else { bail!("two hosts are needed") };
-    second.iter().for_each(|host| host.start_under(&["sh", "-c", r#"exec "$@" --fast-path=off"#, "sh"]));
-    start_cluster(second, &["worker", "worker"])?;
-    second.iter().for_each(|host| host.start_under(&[]));
-    let (on, off) = (attach_ends([a, b])?, attach_ends([c, d])?);
-    for (host, mode) in [(a, "on"), (b, "on"), (c, "off"), (d, "off")] {
-        let info = host.ctl("info")?.ok()?;
-        let shown =
-            info.lines().find_map(|line| line.trim().strip_prefix("Fast path:")).unwrap_or_default().trim();
-        ensure!(shown.starts_with(mode), "the fast path of {} is {shown:?}, not {mode}", host.name);
-    }
-    let mut servers = [listen(&on)?, listen(&off)?];
-
-    let (mut with, mut without) = (RoundTrips::default(), RoundTrips::default());
-    in_turn(
-        PAIRS,
-        |_| with.measure(&on[0].net(), on[1].address()?),
-        |_| without.measure(&off[0].net(), off[1].address()?),
-    )?;
-    let ratio = with.medians.median() / without.medians.median();
-    let mut rows = vec![
-        Row::new("Fast path on against off: round-trip time", with.all.tail("µs")).beside(
-            FAST_PATH_OFF,
-            without.all.tail("µs"),
-            ratio,
-        ),
-        tcp("Fast path on against off: TCP, 1 stream", &on, (FAST_PATH_OFF, &off), 1)?,
-    ];
-    disable_offload(&on)?;
-    disable_offload(&off)?;
-    rows.push(tcp(
-        "Fast path on against off: TCP, 1 stream, no segmentation offload",
-        &on,
-        (FAST_PATH_OFF, &off),
-        1,
-    )?);
-
-    servers.iter_mut().try_for_each(Started::end)?;
-    detach_ends([a, b])?;
-    detach_ends([c, d])?;
-    Rig::dissolve(second)?;
-    Ok(rows)
 }
 
 /// Turns segmentation offload off, so that each packet is processed by itself.

@@ -59,8 +59,8 @@ impl Kernel {
                 let bridge = self.segment(op.scope).0.bridge.is_some();
                 bridge.then_some(()).ok_or("no bridge to send a frame by")
             }
-            Act::FastPath(step) => {
-                self.segment(op.scope).0.apply_to_fast_path(step);
+            Act::DetachPrograms => {
+                self.segment(op.scope).0.has_old_programs = false;
                 Ok(())
             }
             Act::AddPort(..) | Act::SetPort { .. } | Act::DeletePort(_) => {
@@ -110,7 +110,6 @@ impl SegmentModel<'_> {
             Act::DeleteVxlan => {
                 segment.vxlan = None;
                 segment.fdb.clear();
-                segment.fast_path = None;
             }
             _ => return Err("not an operation on a device"),
         }
@@ -186,7 +185,6 @@ impl SegmentModel<'_> {
             }
             Act::DeletePort(name) => {
                 let gone = self.0.ports.remove(name).ok_or("no such port")?;
-                self.0.fast_path.iter_mut().for_each(|held| drop(held.ports.remove(name)));
                 let stray = |ip: &_| Allowed { port: *name, mac: gone.link.mac, ip: *ip };
                 self.0.strays.extend(gone.allowed.iter().map(stray));
             }

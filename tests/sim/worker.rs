@@ -122,7 +122,6 @@ impl Worker {
             smaller_mtus: Arc::default(),
             outside_mtu: 1500,
             lacks_esp: None,
-            lacks_fast_path: None,
             gateway_cidr: None,
             interfaces: Arc::default(),
         };

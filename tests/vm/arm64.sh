@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Joins an emulated ARM64 machine as a manager to two x86-64 hosts. Tests Raft, VXLAN, the fast path, a task and WireGuard between them,
+# Joins an emulated ARM64 machine as a manager to two x86-64 hosts. Tests Raft, VXLAN, a task and WireGuard between them,
 # and the system calls that `make test-arm64` cannot reach under qemu-user.
 # SWARM_BIN_DIR: where the x86-64 binaries are (default: target/release).
 # ARM64_BIN_DIR: where the ARM64 binaries are (default: target/aarch64-unknown-linux-gnu/release).
@@ -57,26 +57,12 @@ raft() {
   check "the three managers commit again" within 60 write 2 together
 }
 
-fast_packets() { metric 3 "swarmd_fast_path_packets_total{way=\"$1\"}"; }
-has_fast_packets() { above "$(fast_packets "$1")" "$2"; }
-fast_path_forwards() {
-  local sent received; sent=$(fast_packets to-other-hosts); received=$(fast_packets from-other-hosts)
-  pings 1 s1 s3 20 && within 20 has_fast_packets to-other-hosts $((sent + 19)) && within 20 has_fast_packets from-other-hosts $((received + 19))
-}
-vxlan_filters() {
-  on 3 'for n in /run/swarmd/netns/*; do nsenter --net=$n dash -c "
-    ip -o link show type vxlan | grep -o \"^[0-9]*: [^:@]*\" | while read -r _ name; do tc filter show dev \$name ingress; done"; done'
-}
-
 overlay() {
   for id in 1 2 3; do sandbox $id s$id net; done
   capture
   for pair in '1 s1 s3' '2 s2 s3' '3 s3 s1' '3 s3 s2'; do check "ping by name: $pair" within 30 pings $pair; done
   captured
   for way in src dst; do check "the wire shows VXLAN with the ARM64 machine as $way" above "$(seen "$(clear_of "$(vni net)") and $way 10.99.0.3")" 11; done
-  check "info shows the fast path" grep 'Fast path: *on$' <<<"$(on 3 'swarmctl info')"
-  check "its program is attached to a VXLAN device, as ARM64 code" grep 'bpf.* jited' <<<"$(vxlan_filters)"
-  check "it forwards in both directions" fast_path_forwards
 }
 
 visits() { visit 1 && visit 2 && visit 3; }
@@ -134,7 +120,6 @@ tunnels() {
   capture
   check "all machines serve the port and the route" visits
   check "the ARM64 machine pings x86-64" pings 3 s3 s2
-  check "the fast path still forwards" fast_path_forwards
   captured
   for way in src dst; do check "the wire shows WireGuard with the ARM64 machine as $way" above "$(seen udp port 4790 and $way 10.99.0.3)" 22; done
   check "it shows no marker" prints "" captured_markers

@@ -13,7 +13,7 @@ set -eu
 VM_DIR=${VM_DIR:-$(cd "$(dirname "$0")/../.." && pwd)/target/vm}
 PACKAGES="busybox-static:busybox iproute2:ip nftables:nft iputils-ping:ping tcpdump:tcpdump dash:dash kmod:modprobe iperf3:iperf3 wireguard-tools:wg"
 MODULES="virtio_pci virtio_net virtio_rng veth vxlan bridge xfrm_user esp4 esp6 gcm seqiv echainiv ghash_generic ghash_clmulni_intel ctr
-  aesni_intel drbg hmac sha256_generic sha512_generic cryptd crypto_simd sch_netem sch_htb sch_ingress cls_bpf nf_tables nft_ct nft_masq nft_chain_nat nf_conntrack nft_meta_bridge nft_reject_inet
+  aesni_intel drbg hmac sha256_generic sha512_generic cryptd crypto_simd sch_netem sch_htb sch_ingress nf_tables nft_ct nft_masq nft_chain_nat nf_conntrack nft_meta_bridge nft_reject_inet
   nft_objref nft_nat nft_numgen nft_hash nft_fib_ipv4 nft_fib_inet nft_redir nft_limit nft_reject_ipv4 nf_conntrack_netlink wireguard"
 
 if [ -z "${VM_INSIDE:-}" ]; then VM_INSIDE=1 exec unshare --net --mount -- bash "$0" "$@"; fi

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use swarm_kernel::{DataPathSource, FastPathMode};
+use swarm_kernel::DataPathSource;
 use swarm_model::{NodeId, SandboxId};
 
 /// The file in `run_dir` of the socket on which a Docker engine finds our network plugin.
@@ -35,7 +35,6 @@ pub struct WorkerConfig {
     /// The Docker API socket that the daemon serves, if any. Containers of services that mount the engine's socket get this one.
     pub docker_api_socket: Option<PathBuf>,
     pub services: ServicesMode,
-    pub fast_path: FastPathMode,
     /// True if this host is a manager with autolock at the start.
     pub is_locked: bool,
     /// The feature level this node announces.

@@ -63,7 +63,7 @@ pub use pause::{PAUSE_GUARD_NAME, run_pause_guard};
 pub use service_tasks::TaskFigures;
 pub use standby::{STANDBY_NAME, StandbyServer, stop_standbys};
 pub use swarm_gossip::Verdict;
-pub use swarm_kernel::{CachedReading, FastPathMode, addresses_in_use, host_routes};
+pub use swarm_kernel::{CachedReading, addresses_in_use, host_routes};
 // Sets the mount namespace in which network namespaces get their names, takes over what systemd has kept, and mounts sockets into containers.
 pub use swarm_kernel::wireguard::{check_port as check_tunnel_port, check_support as check_wireguard};
 pub use swarm_netns::{make_names_in_mounts_of, passed_descriptor, remount_sockets};

@@ -28,7 +28,7 @@ pub struct InfoObject {
     /// Where other nodes reach the data path, if that is not `data_path_addr`.
     data_path_advertise_addr: String,
     data_path_port: u32,
-    /// `on`, or `off` with the reason; empty if the daemon's release does not report it.
+    /// `on`, or `off` with the reason. Only the releases that had a fast path report it.
     fast_path: String,
     /// An update of the host takes effect only after a reboot.
     needs_reboot: bool,

@@ -7,7 +7,6 @@
 
 use crate::announce::announcements;
 use crate::differences::differences;
-use crate::fast_path::{FastPathSteps, keeps_device};
 use crate::{Act, Allowed, Desired, Op, Port, PortName, Rules, Scope, Segment, SharedMap};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -51,6 +50,8 @@ pub fn diff_segment(scope: Scope, have: &Segment, want: &Segment) -> Vec<Op> {
     let mut steps = Steps::default();
     if want.namespace {
         let changed_ports = differences(&have.ports, &want.ports);
+        // The programs would keep forwarding by their outdated maps, so they go first.
+        steps.removals.extend(have.has_old_programs.then_some(Act::DetachPrograms));
         steps.guard(have, want);
         steps.forwarding_entries(have, want);
         steps.neighbours(have, want);
@@ -59,7 +60,6 @@ pub fn diff_segment(scope: Scope, have: &Segment, want: &Segment) -> Vec<Op> {
         steps.devices(have, want);
         steps.rules(have, want, &changed_ports);
         steps.forwarding(have, want);
-        steps.fast_path(have, want);
     } else {
         steps.remove_all(scope, have);
     }
@@ -69,6 +69,11 @@ pub fn diff_segment(scope: Scope, have: &Segment, want: &Segment) -> Vec<Op> {
 /// False if there is no bridge yet, or if the kernel may drop its neighbor entries when its settings are corrected.
 fn keeps_neighbours(have: &Segment, want: &Segment) -> bool {
     have.bridge.as_ref().is_some_and(|bridge| bridge.keeps_neighbours(want.bridge.as_ref()))
+}
+
+/// True if the VXLAN device exists and need not be created anew.
+fn keeps_device(have: &Segment, want: &Segment) -> bool {
+    have.vxlan.as_ref().zip(want.vxlan.as_ref()).is_some_and(|(have, want)| have.same_device(want))
 }
 
 /// True if the port can be changed without being created anew. An interface that is lent to a container engine, or comes
@@ -221,17 +226,6 @@ impl Steps {
         }
         self.removals.extend(gone.into_iter().map(|(ip, _)| Act::DeleteNeighbour(*ip)));
         self.entries.extend(missing.into_iter().map(|(ip, mac)| Act::PutNeighbour(*ip, *mac)));
-    }
-
-    /// Must come last, because it depends on which ports are created.
-    fn fast_path(&mut self, have: &Segment, want: &Segment) {
-        let added_port = |act: &Act| if let Act::AddPort(name, _) = act { Some(*name) } else { None };
-        let added = self.ports.iter().filter_map(added_port).collect();
-        let steps = FastPathSteps::between(have, want, &added);
-        // The program must stop forwarding to an object before the object is removed.
-        self.removals.splice(0..0, steps.removals);
-        self.entries.extend(steps.entries);
-        self.ports.extend(steps.ports);
     }
 
     /// Nothing is announced on a new bridge, because no sandbox there remembers any address.

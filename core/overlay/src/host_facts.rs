@@ -24,8 +24,6 @@ pub struct HostFacts {
     /// To find out, the worker creates a security association, for which the kernel may load modules. So the result
     /// is kept. If something is missing, the worker checks again before it refuses a user's request.
     pub lacks_esp: Option<Arc<str>>,
-    /// Why no frame bypasses the bridges of networks. `None` if the kernel can do that.
-    pub lacks_fast_path: Option<Arc<str>>,
     /// The gateway bridge's address and subnet. `None` if no subnet is free; then no sandbox can reach the external
     /// network.
     pub gateway_cidr: Option<Ipv4Net>,

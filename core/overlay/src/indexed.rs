@@ -57,8 +57,6 @@ struct NetworkIndex {
 pub(crate) struct RemoteEntries {
     pub(crate) fdb: SharedMap<MacAddr, FdbEntry>,
     pub(crate) neighbours: SharedMap<IpAddr, MacAddr>,
-    /// The keys of `fdb`.
-    pub(crate) macs: SharedMap<MacAddr, ()>,
     /// How many MACs the endpoints have, including duplicates.
     mac_count: usize,
     /// How many addresses the endpoints have, including duplicates.
@@ -343,7 +341,6 @@ impl RemoteEntries {
                 .iter()
                 .flat_map(|(endpoint, _)| endpoint.ips().map(|ip| (ip, endpoint.mac)))
                 .collect(),
-            macs: endpoints.iter().map(|(endpoint, _)| (endpoint.mac, ())).collect(),
             mac_count: endpoints.len(),
             address_count: endpoints.iter().map(|(endpoint, _)| endpoint.ips().count()).sum(),
         }
@@ -351,7 +348,6 @@ impl RemoteEntries {
 
     fn add(&mut self, endpoint: &Endpoint, vtep: IpAddr) {
         self.fdb.insert(endpoint.mac, forward_to(vtep));
-        self.macs.insert(endpoint.mac, ());
         self.neighbours.extend(endpoint.ips().map(|ip| (ip, endpoint.mac)));
         self.mac_count += 1;
         self.address_count += endpoint.ips().count();
@@ -359,7 +355,6 @@ impl RemoteEntries {
 
     fn remove(&mut self, endpoint: &Endpoint) {
         self.fdb.remove(&endpoint.mac);
-        self.macs.remove(&endpoint.mac);
         endpoint.ips().for_each(|ip| self.neighbours.remove(&ip));
         self.mac_count -= 1;
         self.address_count -= endpoint.ips().count();

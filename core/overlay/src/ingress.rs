@@ -5,11 +5,8 @@
 //! host guarantees, so it does not depend on the source address that a router gives to a connection. The sender's host and the
 //! receiver's host both filter, so it is enough that one of them runs a release with the filter.
 //!
-//! The filter keeps no state. Many kernels cannot track connections on a bridge, the fast path would bypass the tracking, and
-//! connections that are older than the rules must continue. Replies need no check: a router listens on no port, and forwards only
-//! the connections that it has translated itself.
-//!
-//! `worker/fast-path/bpf/forward.c` forwards a subset of the frames that these rules accept.
+//! The filter keeps no state. Many kernels cannot track connections on a bridge, and connections that are older than the rules must
+//! continue. Replies need no check: a router listens on no port, and forwards only the connections that it has translated itself.
 
 use crate::names::{SET_V4, VXLAN};
 use alloc::format;

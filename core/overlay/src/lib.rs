@@ -24,7 +24,6 @@ pub mod dns;
 pub mod engine_dns;
 pub mod esp;
 mod event;
-mod fast_path;
 mod filter;
 mod fnv;
 mod forwarding;
@@ -74,13 +73,11 @@ pub use names::{
     BRIDGE, EXPOSED_PORT_PREFIX, GATEWAY_BRIDGE, GATEWAY_IFNAME, GATEWAY_PORT_PREFIX, NetnsPath, OverlayNs,
     PortName, ROUTE_METRIC, ROUTE_PROTOCOL, Scope, TABLE, VXLAN, sandbox_file_name,
 };
-pub use op::{Act, FastPathStep, Op};
+pub use op::{Act, Op};
 pub use port::PortMemo;
 pub use rules::{Allowed, GatewaySettings, Rules, RulesDigest};
 pub use sandbox::{LocalSandbox, SandboxKind};
-pub use segment::{
-    Bridge, FastPath, FastPort, FastPortRole, FdbEntry, Inside, Port, PortLink, Route, Segment, Vxlan,
-};
+pub use segment::{Bridge, FdbEntry, Inside, Port, PortLink, Route, Segment, Vxlan};
 pub use shared_map::SharedMap;
 pub use tap::HOST_NETNS;
 pub use traffic::{InterfaceCounters, NetworkTraffic, Traffic, TrafficTotals};

@@ -2,10 +2,9 @@
 
 use crate::esp::{GUARD_TABLE, Guard};
 use crate::names::{GATEWAY_BRIDGE, ROUTE_METRIC, ROUTE_PROTOCOL, TABLE, VXLAN};
-use crate::segment::FastPort;
 use crate::{
-    Admission, Allowed, Bridge, FdbEntry, Filter, FilterElement, FilterElements, GatewaySettings, Inside,
-    PortLink, PortName, Route, Scope, Vxlan,
+    Allowed, Bridge, FdbEntry, Filter, FilterElement, FilterElements, GatewaySettings, Inside, PortLink,
+    PortName, Route, Scope, Vxlan,
 };
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
@@ -71,15 +70,13 @@ pub enum Act {
     DeleteNeighbour(IpAddr),
     /// Tells the sandboxes on the bridge the new MAC of an address.
     Announce(IpAddr, MacAddr),
-    FastPath(FastPathStep),
+    /// Removes the BPF programs of an earlier release from the network's devices.
+    DetachPrograms,
 }
 
 impl Act {
     /// True if the step removes something.
     pub fn is_removal(&self) -> bool {
-        if let Self::FastPath(step) = self {
-            return step.is_removal();
-        }
         matches!(
             self,
             Self::DeleteNamespace
@@ -95,6 +92,7 @@ impl Act {
                 | Self::Revoke(_)
                 | Self::DeleteFdb(..)
                 | Self::DeleteNeighbour(_)
+                | Self::DetachPrograms
         )
     }
 
@@ -139,7 +137,7 @@ impl Act {
             | Self::PutNeighbour(..)
             | Self::DeleteNeighbour(_)
             | Self::Announce(..)
-            | Self::FastPath(_) => None,
+            | Self::DetachPrograms => None,
         }
     }
 }
@@ -194,7 +192,13 @@ impl fmt::Display for Op {
                     self.scope
                 )
             }
-            Act::FastPath(step) => write!(f, "ip netns exec {} {step}", self.scope),
+            Act::DetachPrograms => {
+                write!(
+                    f,
+                    "ip netns exec {} tc qdisc delete dev {VXLAN} ingress (and on each port)",
+                    self.scope
+                )
+            }
         }
     }
 }
@@ -369,44 +373,3 @@ fn write_route(f: &mut fmt::Formatter<'_>, verb: &str, inside: &Inside, route: &
 
 /// The kernel accepts interface names of up to 15 bytes.
 const _: () = assert!(GATEWAY_BRIDGE.len() <= 15);
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum FastPathStep {
-    /// Removes any program from the network's devices, and attaches a new one without entries to the VXLAN device.
-    Load {
-        room: u32,
-        /// The program applies the filter of `ingress`.
-        is_filtered: bool,
-    },
-    Unload,
-    PutPort(PortName, Arc<FastPort>),
-    DeletePort(PortName, MacAddr),
-    PutRemote(MacAddr),
-    DeleteRemote(MacAddr),
-    Admit(Admission),
-    Revoke(Admission),
-}
-
-impl FastPathStep {
-    pub(crate) fn is_removal(&self) -> bool {
-        matches!(self, Self::Unload | Self::DeletePort(..) | Self::DeleteRemote(_) | Self::Revoke(_))
-    }
-}
-
-impl fmt::Display for FastPathStep {
-    /// Prints the command that comes closest to the step. Only those of `Load` and `Unload` can be run as printed.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Load { .. } => write!(f, "tc filter replace dev vxlan0 ingress bpf direct-action"),
-            Self::Unload => write!(f, "tc qdisc delete dev vxlan0 ingress"),
-            Self::PutPort(name, port) => {
-                write!(f, "tc filter replace dev {name} ingress bpf direct-action (from {})", port.mac)
-            }
-            Self::DeletePort(name, _) => write!(f, "tc qdisc delete dev {name} ingress"),
-            Self::PutRemote(mac) => write!(f, "bpftool map update name destinations key {mac} value vxlan0"),
-            Self::DeleteRemote(mac) => write!(f, "bpftool map delete name destinations key {mac}"),
-            Self::Admit(admission) => write!(f, "bpftool map update name admitted key {admission}"),
-            Self::Revoke(admission) => write!(f, "bpftool map delete name admitted key {admission}"),
-        }
-    }
-}

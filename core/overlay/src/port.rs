@@ -3,7 +3,6 @@
 use crate::memo::Memo;
 use crate::names::{GATEWAY_IFNAME, NetnsPath};
 use crate::sandbox::Local;
-use crate::segment::{FastPort, FastPortRole};
 use crate::{Inside, LocalSandbox, Port, PortLink, PortName, Route, SandboxKind, tap};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -190,7 +189,6 @@ pub struct PortMemo {
     pub(crate) endpoints: Memo<EndpointPort, Port>,
     pub(crate) macvlans: Memo<MacvlanPort, Port>,
     pub(crate) gateways: Memo<GatewayPort, Port>,
-    pub(crate) fast: Memo<(Arc<Port>, FastPortRole), FastPort>,
 }
 
 impl PortMemo {
@@ -199,6 +197,5 @@ impl PortMemo {
         self.endpoints.forget_unused();
         self.macvlans.forget_unused();
         self.gateways.forget_unused();
-        self.fast.forget_unused();
     }
 }

@@ -7,7 +7,7 @@
 
 use crate::guard::Guard;
 use crate::rules::Allowed;
-use crate::{Admission, FilterElements, Forwarding, NetnsPath, PortName, Rules, SharedMap};
+use crate::{FilterElements, Forwarding, NetnsPath, PortName, Rules, SharedMap};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use core::net::IpAddr;
@@ -38,8 +38,8 @@ pub struct Segment {
     /// The addresses of endpoints on other hosts, with the MACs that the bridge answers to ARP requests and neighbor
     /// solicitations.
     pub neighbours: SharedMap<IpAddr, MacAddr>,
-    /// The program that forwards frames past the bridge. Overlays only; `None` if there is none.
-    pub fast_path: Option<FastPath>,
+    /// Devices have the BPF programs of an earlier release, which forward frames past the bridge. Only observed, never desired.
+    pub has_old_programs: bool,
     /// Only the gateway's segment has this; `None` while no sandbox needs external access.
     pub forwarding: Option<Forwarding>,
 }
@@ -217,38 +217,4 @@ impl Segment {
         let of_port = |port: &Arc<Port>| port.link.mac == element.mac && port.allowed.contains(&element.ip);
         self.ports.get(&element.port).is_some_and(of_port) || self.strays.contains(element)
     }
-}
-
-/// The state of a network's program: its maps decide which frames it forwards.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct FastPath {
-    /// False only if observed: the program is from an earlier daemon, or its maps hold something that is not ours. It is
-    /// then loaded anew.
-    pub current: bool,
-    /// The maximum number of MACs that the program's table can hold. The kernel allocates memory for all of them.
-    pub room: u32,
-    pub ports: BTreeMap<PortName, Arc<FastPort>>,
-    /// The MACs of endpoints on other hosts.
-    pub remote: SharedMap<MacAddr, ()>,
-    /// On `ingress`, the program forwards only the frames that these elements admit. `None` on every other network.
-    pub admitted: Option<BTreeSet<Admission>>,
-}
-
-/// A port that the program forwards from and to.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FastPort {
-    pub mac: MacAddr,
-    /// The source addresses that need not pass the port check.
-    pub addresses: BTreeSet<IpAddr>,
-    pub role: FastPortRole,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum FastPortRole {
-    #[default]
-    Plain,
-    /// It sends from and receives at any IPv4 address.
-    Router,
-    /// It has a policy, so only the segments of established TCP connections bypass the bridge.
-    Protected,
 }

@@ -95,9 +95,8 @@ impl Segment {
             Act::DeleteVxlan => {
                 self.vxlan = None;
                 self.fdb.clear();
-                self.fast_path.iter_mut().for_each(|held| held.current = false);
             }
-            Act::FastPath(step) => self.apply_to_fast_path(step),
+            Act::DetachPrograms => self.has_old_programs = false,
             _ => {}
         }
     }
@@ -119,7 +118,6 @@ impl Segment {
             }
             Act::DeletePort(name) => {
                 self.ports.remove(name);
-                self.fast_path.iter_mut().for_each(|held| drop(held.ports.remove(name)));
             }
             Act::SetPort { port, want, .. } => self.change_port(port, |p| {
                 p.link = want.clone();

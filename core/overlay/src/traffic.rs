@@ -54,29 +54,6 @@ pub struct InterfaceCounters {
     /// The traffic that left through the interface: to the endpoint of a port, or from the VXLAN device to
     /// other hosts.
     pub sent: Traffic,
-    /// The traffic that the fast path has delivered to the endpoint of a port. `sent` does not include it.
-    /// This counter begins again with each new program, while the interface's own counters continue. `None` if the
-    /// network has no program, or the daemon has not found it yet after a restart.
-    pub sent_past_bridge: Option<Traffic>,
-}
-
-impl InterfaceCounters {
-    /// The traffic that left through the interface, with or without the fast path.
-    pub fn all_sent(&self) -> Traffic {
-        let mut all = self.sent;
-        all += self.sent_past_bridge.unwrap_or_default();
-        all
-    }
-
-    /// The traffic sent since an earlier reading. A program that the earlier reading lacks may have been
-    /// counting for days, so it adds nothing yet.
-    fn sent_since(&self, earlier: &Self) -> Traffic {
-        let mut sent = self.sent.since(earlier.sent);
-        if let Some((now, earlier)) = self.sent_past_bridge.zip(earlier.sent_past_bridge) {
-            sent += now.since(earlier);
-        }
-        sent
-    }
 }
 
 /// The traffic of one network on this host.
@@ -130,8 +107,8 @@ impl CountedNetwork {
         let mut total = NetworkTraffic { endpoints: 0, ..self.total };
         for now in &interfaces {
             let (received, sent) = match self.interfaces.get(&now.name) {
-                Some(before) => (now.received.since(before.received), now.sent_since(before)),
-                None if counts_new => (now.received, now.all_sent()),
+                Some(before) => (now.received.since(before.received), now.sent.since(before.sent)),
+                None if counts_new => (now.received, now.sent),
                 None => Default::default(),
             };
             if now.name == VXLAN {
@@ -160,12 +137,7 @@ mod tests {
     }
 
     fn interface(name: &str, received: u64, sent: u64) -> InterfaceCounters {
-        InterfaceCounters {
-            name: name.to_string(),
-            received: traffic(received),
-            sent: traffic(sent),
-            sent_past_bridge: None,
-        }
+        InterfaceCounters { name: name.to_string(), received: traffic(received), sent: traffic(sent) }
     }
 
     fn network() -> NetworkId {
@@ -203,30 +175,6 @@ mod tests {
         update(&mut totals, vec![interface(VXLAN, 500, 500)]);
         let replaced = update(&mut totals, vec![interface(VXLAN, 20, 520)]);
         assert_eq!((replaced.from_other_hosts, replaced.to_other_hosts), (traffic(20), traffic(20)));
-    }
-
-    /// Returns a port's total after each reading. A reading has the port's own counter and the fast path's.
-    fn to_port(readings: &[(u64, Option<u64>)]) -> Vec<u64> {
-        let mut totals = TrafficTotals::default();
-        let read = |(own, past_bridge): &(u64, Option<u64>)| {
-            let port =
-                InterfaceCounters { sent_past_bridge: past_bridge.map(traffic), ..interface("v1", 0, *own) };
-            update(&mut totals, vec![port]).to_endpoints.packets
-        };
-        readings.iter().map(read).collect()
-    }
-
-    #[test]
-    fn new_program_does_not_count_the_interface_again() {
-        assert_eq!(
-            to_port(&[(1000, Some(0)), (1000, Some(50)), (1001, Some(5)), (1001, None)]),
-            [0, 50, 56, 56]
-        );
-    }
-
-    #[test]
-    fn program_of_an_earlier_daemon_is_not_counted_again() {
-        assert_eq!(to_port(&[(7, None), (8, Some(1000)), (8, Some(1010))]), [0, 1, 11]);
     }
 
     #[test]

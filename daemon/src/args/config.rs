@@ -1,7 +1,7 @@
 //! Merges flags, the configuration file and defaults into one configuration, and checks it.
 
 use super::file::{parse, read};
-use super::{Args, FastPath, LogFormat, Services};
+use super::{Args, LogFormat, Services};
 use anyhow::{Context, bail};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,8 @@ pub struct Config {
     pub docker: Option<DockerConfig>,
     /// The Docker API socket; `None`: there is none.
     pub docker_api_socket: Option<PathBuf>,
-    pub fast_path: FastPath,
+    /// The obsolete setting `fast-path` is given.
+    pub sets_fast_path: bool,
     pub services: Services,
     /// Raft's timeouts, while this node is a manager.
     pub timing: Timing,
@@ -83,7 +84,7 @@ impl Args {
             host_pid: self.host_pid.or(file.host_pid),
             docker,
             docker_api_socket,
-            fast_path: self.fast_path.or(file.fast_path).unwrap_or(FastPath::Auto),
+            sets_fast_path: self.fast_path.or(file.fast_path).is_some(),
             services: self.services.or(file.services).unwrap_or(Services::Auto),
             timing: Timing::default().with_election_timeout(election_timeout),
             features: self.feature_level,

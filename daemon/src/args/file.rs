@@ -7,7 +7,7 @@ use std::path::Path;
 use swarm_identity::read_text;
 
 /// The flags that the configuration file may contain, without their dashes.
-pub(super) const KEYS: [&str; 13] = [
+pub(super) const KEYS: [&str; 12] = [
     "state-dir",
     "run-dir",
     "hostname",
@@ -19,9 +19,11 @@ pub(super) const KEYS: [&str; 13] = [
     "docker-plugins",
     "docker-api-socket",
     "services",
-    "fast-path",
     "election-timeout",
 ];
+
+/// It has no effect, but the files of earlier releases may have it.
+const OBSOLETE_KEY: &str = "fast-path";
 
 /// The keys whose values are paths.
 const PATHS: [&str; 5] = ["state-dir", "run-dir", "docker-socket", "docker-plugins", "docker-api-socket"];
@@ -39,7 +41,7 @@ pub(super) fn parse(text: &str) -> anyhow::Result<Args> {
         .map_err(|error| missing_quotes_error(text, &error).unwrap_or_else(|| error.into()))?;
     for (key, value) in settings {
         let name = key.to_ascii_lowercase().replace('_', "-");
-        if !KEYS.contains(&name.as_str()) {
+        if !KEYS.contains(&name.as_str()) && name != OBSOLETE_KEY {
             bail!("unknown setting `{key}`, expected one of {}", KEYS.join(", "));
         }
         match value {

@@ -16,7 +16,7 @@ use std::time::Duration;
 use swarm_identity::typed_path;
 use swarm_manager::Timing;
 use swarm_model::{FEATURE_LEVEL, FIRST_RELEASED_LEVEL, LETS_ENCRYPT, duration, typed};
-use swarm_worker::{FastPathMode, ServicesMode};
+use swarm_worker::ServicesMode;
 
 /// Container orchestrator that replaces Docker Swarm. Run one daemon on each host.
 #[derive(Debug, Parser)]
@@ -62,9 +62,8 @@ pub struct Args {
     /// host access; "auto" means "on", unless the node joined with a release that predates services [default: auto]
     #[arg(long, value_enum, ignore_case = true)]
     services: Option<Services>,
-    /// Speed up traffic between containers by bypassing the network's bridge; "auto" enables this if the kernel supports it
-    /// [default: auto]
-    #[arg(long, value_enum, ignore_case = true)]
+    /// Has no effect. Earlier releases had a fast path, and their settings must still be accepted
+    #[arg(long, value_enum, ignore_case = true, hide = true)]
     fast_path: Option<FastPath>,
     /// How long a manager waits for the leader before it starts an election, from 250ms to 5s. A leader that is only silent
     /// gets at least 2s. Raise it on all managers if stalls or slow disks cause elections [default: 250ms]
@@ -124,15 +123,6 @@ impl From<Services> for ServicesMode {
             Services::On => Self::On,
             Services::Unprivileged => Self::Unprivileged,
             Services::Off => Self::Off,
-        }
-    }
-}
-
-impl From<FastPath> for FastPathMode {
-    fn from(given: FastPath) -> Self {
-        match given {
-            FastPath::Auto => Self::Auto,
-            FastPath::Off => Self::Off,
         }
     }
 }

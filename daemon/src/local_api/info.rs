@@ -67,10 +67,6 @@ fn member(running: &RunningNode, common: pb::InfoResponse) -> pb::InfoResponse {
         tunnels: status.tunnels.iter().map(tunnel).collect(),
         sandboxes: u32::try_from(status.sandboxes).unwrap_or(u32::MAX),
         repairs: status.repairs,
-        fast_path: match status.lacks_fast_path {
-            reason if reason.is_empty() => "on".into(),
-            reason => format!("off: {reason}"),
-        },
         availability: running.availability().map_or(0, |a| pb::Availability::from(a).into()),
         listen_addr: match running.is_manager() {
             true => member.listen.to_string(),

@@ -136,7 +136,7 @@ fn of_certificate(running: &RunningNode) -> Vec<Metric> {
 }
 
 fn of_worker(worker: &WorkerHandle) -> Vec<Metric> {
-    let (status, fast_path) = (worker.status(), worker.fast_path_traffic());
+    let status = worker.status();
     let mut metrics = vec![
         Metric::gauge(
             "swarmd_session_open",
@@ -162,18 +162,6 @@ fn of_worker(worker: &WorkerHandle) -> Vec<Metric> {
         Metric::counter("swarmd_reconcile_errors_total", "Failed kernel operations.", status.failures),
         labeled_counter("swarmd_dns_queries_total", "DNS queries from sandboxes.")
             .by("result", [("answered", status.names_answered), ("forwarded", status.names_forwarded)]),
-        labeled_counter(
-            "swarmd_fast_path_packets_total",
-            "Packets that bypassed the bridge of their network.",
-        )
-        .by(
-            "way",
-            [
-                ("to-other-hosts", fast_path.to_other_hosts.packets),
-                ("from-other-hosts", fast_path.from_other_hosts.packets),
-                ("within-host", fast_path.within_host.packets),
-            ],
-        ),
     ];
     if let Some(ahead_ms) = status.clock_ahead_ms {
         let seconds = Duration::from_millis(ahead_ms.unsigned_abs()).as_secs_f64();

@@ -250,7 +250,6 @@ impl Launcher {
             docker: self.config.docker.clone(),
             docker_api_socket: self.config.docker_api_socket.clone(),
             services: self.config.services.into(),
-            fast_path: self.config.fast_path.into(),
             // If the keys cannot be read, the safe assumption is that they are locked.
             is_locked: self.state.is_locked().unwrap_or(true) || self.state.keys().has_unlock_key(),
             features: self.config.features,

@@ -3,11 +3,11 @@
 //! No socket can do that. The kernel can run a BPF program once on a given frame, and this program redirects the frame to the interface.
 #![allow(unsafe_code, reason = "bpf(2) has no safe wrapper")]
 
-use crate::bpf_program::{BpfProgram, load_classifier};
+use crate::bpf_program::load_classifier;
 use nix::errno::Errno;
 use nix::libc;
 use std::io;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::OnceLock;
 
 /// `BPF_PROG_TEST_RUN`.
@@ -48,7 +48,7 @@ pub fn let_frame_arrive(interface: u32, frame: &[u8]) -> io::Result<()> {
     let context = [&[0; FREE_WORD as usize][..], &interface.to_ne_bytes()].concat();
     let length = |bytes: &[u8]| u32::try_from(bytes.len()).map_err(|_| io::ErrorKind::InvalidInput);
     let mut run = Run {
-        program: program()?.fd.as_raw_fd(),
+        program: program()?.as_raw_fd(),
         frame_bytes: length(frame)?,
         frame: frame.as_ptr().expose_provenance() as u64,
         context_bytes: length(&context)?,
@@ -66,8 +66,8 @@ pub fn let_frame_arrive(interface: u32, frame: &[u8]) -> io::Result<()> {
 }
 
 /// It stays loaded, because the kernel's audit log records every load.
-fn program() -> io::Result<&'static BpfProgram> {
-    static LOADED: OnceLock<BpfProgram> = OnceLock::new();
+fn program() -> io::Result<&'static OwnedFd> {
+    static LOADED: OnceLock<OwnedFd> = OnceLock::new();
     if let Some(program) = LOADED.get() {
         return Ok(program);
     }

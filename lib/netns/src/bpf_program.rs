@@ -1,15 +1,11 @@
 //! Loads BPF programs (bpf(2)).
-#![allow(
-    unsafe_code,
-    reason = "aya's loader reads all types of the kernel first, which takes longer than `init` or `join`"
-)]
+#![allow(unsafe_code, reason = "bpf(2) has no safe wrapper")]
 
-use crate::fd_info::FdInfo;
 use nix::errno::Errno;
 use nix::libc;
 use std::ffi::CStr;
 use std::io;
-use std::os::fd::{AsFd, FromRawFd, OwnedFd};
+use std::os::fd::{FromRawFd, OwnedFd};
 
 const LOAD: libc::c_int = 5;
 /// `BPF_PROG_TYPE_SCHED_CLS`.
@@ -28,16 +24,8 @@ struct Load {
     name: [u8; 16],
 }
 
-/// A loaded program. The kernel keeps it as long as `fd` is open or the program is attached to a device.
-pub struct BpfProgram {
-    pub fd: OwnedFd,
-    pub id: u32,
-    /// The kernel's digest of the instructions.
-    pub tag: u64,
-}
-
 /// Loads a program that classifies the packets of a network device (tc). `name`: at most 15 bytes are used.
-pub fn load_classifier(instructions: &[[u8; 8]], license: &CStr, name: &str) -> io::Result<BpfProgram> {
+pub(crate) fn load_classifier(instructions: &[[u8; 8]], license: &CStr, name: &str) -> io::Result<OwnedFd> {
     let mut name_bytes = [0; 16];
     name_bytes.iter_mut().take(15).zip(name.bytes()).for_each(|(to, from)| *to = from);
     let load = Load {
@@ -52,18 +40,9 @@ pub fn load_classifier(instructions: &[[u8; 8]], license: &CStr, name: &str) -> 
     };
     // SAFETY: `load` is the beginning of a `bpf_attr`. It and what it points to live until the call has returned, and the kernel only reads
     // them. The result is a new file descriptor, which nothing else owns.
-    let fd = unsafe {
+    unsafe {
         let loaded = libc::syscall(libc::SYS_bpf, LOAD, &raw const load, size_of::<Load>());
         let fd = i32::try_from(Errno::result(loaded)?).map_err(io::Error::other)?;
-        OwnedFd::from_raw_fd(fd)
-    };
-    let fd_info = FdInfo::read(fd.as_fd())?;
-    let field = |name: &str| {
-        fd_info
-            .field(name)
-            .ok_or_else(|| io::Error::other(format!("the kernel does not report the program's {name}")))
-    };
-    let id = field("prog_id")?.parse().map_err(io::Error::other)?;
-    let tag = u64::from_str_radix(field("prog_tag")?, 16).map_err(io::Error::other)?;
-    Ok(BpfProgram { fd, id, tag })
+        Ok(OwnedFd::from_raw_fd(fd))
+    }
 }

@@ -10,7 +10,6 @@
 #![deny(unsafe_op_in_unsafe_fn)]
 
 mod arriving_frame;
-mod bpf_map;
 mod bpf_program;
 mod detached_mount;
 mod error;
@@ -36,8 +35,6 @@ mod tcp_info;
 mod thread;
 
 pub use arriving_frame::let_frame_arrive;
-pub use bpf_map::{put_entries, read_entries};
-pub use bpf_program::{BpfProgram, load_classifier};
 pub use error::NsError;
 pub use exec::{ExecSpec, exec_in};
 pub use heap::{heap_bytes_in_use, limit_heap_arenas, trim_heap};

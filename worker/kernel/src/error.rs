@@ -2,7 +2,6 @@
 
 use nix::errno::Errno;
 use std::io;
-use swarm_fast_path::FastPathError;
 use swarm_model::{MacvlanMode, Vni};
 use swarm_netns::NsError;
 
@@ -55,8 +54,6 @@ pub enum KernelError {
     Rules { reason: String },
     #[error("the interface was not connected, because the network's policies could not be loaded")]
     PolicyNotLoaded,
-    #[error(transparent)]
-    FastPath(#[from] FastPathError),
     #[error("could not {act}: the table kept changing")]
     Unsteady { act: String },
     #[error("{0}")]

@@ -13,7 +13,6 @@
 
 mod error;
 pub mod esp;
-mod fast_path;
 #[doc(hidden)]
 pub mod fuzz;
 mod inspect;
@@ -29,10 +28,8 @@ pub mod wireguard;
 
 pub use error::KernelError;
 pub use inspect::address_holders::{AddressHolders, address_holders};
-pub use inspect::counters::CounterReader;
-pub use inspect::facts::{
-    DataPathSource, FactsWatch, FastPathMode, LinkReader, check_parent, outbound_interfaces,
-};
+pub use inspect::counters::network_counters;
+pub use inspect::facts::{DataPathSource, FactsWatch, LinkReader, check_parent, outbound_interfaces};
 pub use inspect::inbound_probe::InboundProbe;
 pub use inspect::interface_addresses::{addresses_in_use, interface_with};
 pub use inspect::inventory::{InterfaceState, interfaces};
@@ -66,7 +63,6 @@ pub use packets::tcp::{TargetProbe, reset_connections};
 pub use return_path::ensure_return_path;
 pub use scope::execute::FailedOp;
 pub use scope::open::NetlinkScope;
-pub use swarm_fast_path::Traffic as FastPathTraffic;
 pub use swarm_overlay::InterfaceCounters;
 pub use sysctl::{
     enable_forwarding_on_all, interfaces_not_forwarding, is_gateway_forwarding, is_probing_mtu,

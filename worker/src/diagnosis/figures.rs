@@ -4,7 +4,7 @@
 use crate::context::WorkerContext;
 use std::collections::BTreeMap;
 use std::path::Path;
-use swarm_kernel::{CounterReader, InterfaceCounters, KernelError};
+use swarm_kernel::{InterfaceCounters, KernelError};
 use swarm_model::{DnsName, NetworkId, Scope};
 use swarm_netns::{NetNs, NsError};
 use swarm_overlay::{NetworkTraffic, OverlayNs};
@@ -30,8 +30,7 @@ pub(crate) async fn network_figures(host: &WorkerContext) -> Vec<NetworkFigures>
         assigned.chain(own).collect()
     });
     let (netns_dir, networks) = (host.config.netns_dir(), names.keys().copied().collect::<Vec<_>>());
-    let reader = host.kernel.reconciler.counter_reader();
-    let reading = move || read_counters(&netns_dir, &reader, networks).map_err(|e| e.to_string());
+    let reading = move || read_counters(&netns_dir, networks).map_err(|e| e.to_string());
     let readings = match tokio::task::spawn_blocking(reading).await.unwrap_or_else(|e| Err(e.to_string())) {
         Ok(readings) => readings,
         Err(error) => {
@@ -47,14 +46,10 @@ pub(crate) async fn network_figures(host: &WorkerContext) -> Vec<NetworkFigures>
 }
 
 /// The counters of those networks that have a namespace here.
-fn read_counters(
-    netns_dir: &Path,
-    reader: &CounterReader,
-    networks: Vec<NetworkId>,
-) -> Result<Readings, KernelError> {
+fn read_counters(netns_dir: &Path, networks: Vec<NetworkId>) -> Result<Readings, KernelError> {
     let mut readings = Readings::new();
     for network in networks {
-        readings.extend(read_network(netns_dir, reader, network)?.map(|counters| (network, counters)));
+        readings.extend(read_network(netns_dir, network)?.map(|counters| (network, counters)));
     }
     Ok(readings)
 }
@@ -62,12 +57,11 @@ fn read_counters(
 /// The counters of a network's interfaces. `None` if it has no namespace here.
 pub(crate) fn read_network(
     netns_dir: &Path,
-    reader: &CounterReader,
     network: NetworkId,
 ) -> Result<Option<Vec<InterfaceCounters>>, KernelError> {
     let name = OverlayNs::of(network);
     match NetNs::open(&netns_dir.join(name.to_string())) {
-        Ok(namespace) => Ok(Some(reader.read(name, &namespace)?)),
+        Ok(namespace) => Ok(Some(swarm_kernel::network_counters(&namespace)?)),
         Err(NsError::NoSuchNetNs { .. } | NsError::NotANetNs { .. }) => Ok(None),
         Err(error) => Err(error.into()),
     }

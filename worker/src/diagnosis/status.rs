@@ -34,8 +34,6 @@ pub struct WorkerStatus {
     pub clock_ahead_ms: Option<i64>,
     pub sandboxes: usize,
     pub data_path_port: u16,
-    /// Why packets do not take the fast path; empty if they do.
-    pub lacks_fast_path: String,
     /// Kernel objects repaired since the daemon started.
     pub repairs: u64,
     /// Operations of the reconciler that failed since the daemon started.
@@ -95,7 +93,6 @@ pub(crate) fn status_of(host: &WorkerContext) -> WorkerStatus {
         clock_ahead_ms: host.cluster.managers.clock_ahead_ms(),
         sandboxes: host.sandboxes.store.read(|contents| contents.user_sandboxes().count()),
         data_path_port: if port == 0 { host.config.data_path_port } else { port },
-        lacks_fast_path: facts.lacks_fast_path.as_deref().unwrap_or_default().to_owned(),
         repairs: counters.repairs,
         failures: counters.failures,
         engine: host.engine.is_served(),

@@ -8,7 +8,7 @@ use nix::time::{ClockId, clock_gettime};
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::time::Duration;
-use swarm_kernel::{CounterReader, InterfaceCounters};
+use swarm_kernel::InterfaceCounters;
 use swarm_model::{EndpointId, NetworkId};
 use swarm_proto::v1;
 
@@ -18,11 +18,11 @@ type Ports = BTreeMap<NetworkId, HashMap<String, EndpointId>>;
 /// Endpoints on networks of this host are left out, because managers do not know them.
 pub(crate) async fn read_traffic(host: &WorkerContext) -> v1::Traffic {
     let ports = host.sandboxes.store.read(|contents| ports(contents.sandboxes.values()));
-    let (netns_dir, reader) = (host.config.netns_dir(), host.kernel.reconciler.counter_reader());
+    let netns_dir = host.config.netns_dir();
     let clock_ms = clock_gettime(ClockId::CLOCK_BOOTTIME).map_or(0, |time| ms(Duration::from(time)));
     let read = move || {
         let networks = ports.iter();
-        networks.flat_map(|(network, ports)| read_network(&netns_dir, &reader, (*network, ports))).collect()
+        networks.flat_map(|(network, ports)| read_network(&netns_dir, (*network, ports))).collect()
     };
     let endpoints = tokio::task::spawn_blocking(read).await.unwrap_or_default();
     v1::Traffic { clock_ms, endpoints }
@@ -42,10 +42,9 @@ fn ports<'a>(sandboxes: impl Iterator<Item = &'a Sandbox>) -> Ports {
 /// Empty if the network is being built or removed.
 fn read_network(
     netns_dir: &Path,
-    reader: &CounterReader,
     (network, ports): (NetworkId, &HashMap<String, EndpointId>),
 ) -> Vec<v1::EndpointTraffic> {
-    let counters = figures::read_network(netns_dir, reader, network).unwrap_or_else(|error| {
+    let counters = figures::read_network(netns_dir, network).unwrap_or_else(|error| {
         tracing::debug!(%network, %error, "cannot read the traffic counters");
         None
     });
@@ -63,7 +62,7 @@ fn endpoint_traffic(endpoint: EndpointId, port: &InterfaceCounters) -> v1::Endpo
     };
     v1::EndpointTraffic {
         endpoint: endpoint.to_string(),
-        received: counters(port.all_sent()),
+        received: counters(port.sent),
         sent: counters(port.received),
     }
 }

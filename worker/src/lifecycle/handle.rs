@@ -20,7 +20,6 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
-use swarm_kernel::FastPathTraffic;
 use swarm_model::{Lineage, NodeId, Purpose, Role, SandboxId};
 use swarm_proto::LeaveNotice;
 use swarm_proto::v1;
@@ -181,11 +180,6 @@ impl WorkerHandle {
     /// The responses of this node's HTTP proxy, by route and status.
     pub async fn response_counts(&self) -> Vec<ResponseCount> {
         edge::response_counts(&self.host).await
-    }
-
-    /// Reads from the kernel how many packets have taken the fast path, for metrics.
-    pub fn fast_path_traffic(&self) -> FastPathTraffic {
-        self.host.kernel.reconciler.fast_path_traffic()
     }
 
     /// The findings of this node's checks.

@@ -106,8 +106,7 @@ async fn start_kernel(
     tasks: &BackgroundTasks,
 ) -> Result<HostKernel, WorkerError> {
     let gateway = store.read(|contents| contents.gateway);
-    let facts =
-        FactsWatch::start(config.node, data_path_source(&config.addresses), gateway, config.fast_path).await;
+    let facts = FactsWatch::start(config.node, data_path_source(&config.addresses), gateway).await;
     let esp_target = watch::Sender::new(None);
     Ok(HostKernel {
         esp: Esp::start(esp_target.subscribe(), tasks.stop.clone()),

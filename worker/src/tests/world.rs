@@ -123,7 +123,6 @@ impl Host {
             docker: None,
             docker_api_socket: None,
             services: crate::ServicesMode::Off,
-            fast_path: swarm_kernel::FastPathMode::Auto,
             is_locked: false,
             features: swarm_model::FEATURE_LEVEL,
             recent_log: String::new,

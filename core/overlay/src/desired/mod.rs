@@ -11,7 +11,7 @@ use crate::port::{GatewayPort, ports_on_bridge};
 use crate::sandbox::{Local, local_endpoints};
 use crate::tunnels::source_addresses;
 use crate::{
-    Bridge, FastPath, Filter, Forwarding, GatewaySettings, IndexedAssignment, LocalSandbox, PortMemo, Rules,
+    Bridge, Filter, Forwarding, GatewaySettings, IndexedAssignment, LocalSandbox, PortMemo, Rules,
     SandboxKind, Scope, Segment, Vxlan, gateway, path_check,
 };
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -267,7 +267,7 @@ fn overlay_segment(
         let elements = filter_elements::of_policies(locals, context.assigned);
         ((!elements.is_empty()).then_some(Filter::Policy), elements)
     };
-    let mut segment = Segment {
+    Segment {
         namespace: true,
         bridge: Some(Bridge::of_network(mtu)),
         vxlan: Some(vxlan),
@@ -277,9 +277,7 @@ fn overlay_segment(
         admitted,
         ports: ports_on_bridge(locals, &network.subnets, mtu, is_ingress, memo),
         ..Segment::default()
-    };
-    segment.fast_path = facts.lacks_fast_path.is_none().then(|| FastPath::of(&segment, remote.macs, memo));
-    segment
+    }
 }
 
 /// Nodes that have endpoints but cannot be reached from this host.

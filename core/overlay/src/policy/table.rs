@@ -4,7 +4,7 @@
 //! its own host guarantees, and which is the same for IPv4 and IPv6. On a network with a policy, the MAC is derived from the endpoint's
 //! ID, so a reused address has no permissions.
 //!
-//! The rules do not use connection tracking, which many kernels lack on bridges and which the fast path would bypass. A TCP connection
+//! The rules do not use connection tracking, which many kernels lack on bridges. A TCP connection
 //! needs its SYN, so all other segments pass. For UDP, a set remembers where each protected endpoint has sent datagrams to.
 
 use crate::names::{SET_V4, SET_V6};
@@ -59,7 +59,7 @@ pub(crate) fn chains() -> Vec<(&'static str, Vec<String>)> {
         format!(
             "icmpv6 type {{ echo-reply, {ERRORS}, packet-too-big, nd-neighbor-solicit, nd-neighbor-advert }} accept"
         ),
-        // The bridge floods frames for a port that it has forgotten, which the fast path makes common. They must not be counted here.
+        // The bridge floods frames for a port that it has forgotten. They must not be counted here.
         format!(
             "ether type ip meta pkttype != {{ broadcast, multicast }} oifname . ether daddr . ip daddr != @{SET_V4} drop"
         ),

@@ -136,22 +136,6 @@ fn filter() -> impl Strategy<Value = (Option<Filter>, FilterElements)> {
     ]
 }
 
-/// The program of the fast path, which may be outdated.
-fn fast_path(damage: Damage) -> impl Strategy<Value = Option<FastPath>> {
-    let role = prop_oneof![Just(FastPortRole::Plain), Just(FastPortRole::Protected)];
-    let port = (mac(), btree_set(ip(), 0..3), role)
-        .prop_map(|(mac, addresses, role)| Arc::new(FastPort { mac, addresses, role }));
-    let path =
-        (any::<bool>(), 1u32..3, btree_map(port_name(), port, 0..4), btree_set(mac(), 0..4), admitted());
-    proptest::option::of(path.prop_map(move |(current, room, ports, remote, admitted)| FastPath {
-        admitted,
-        current: current || damage == Damage::None,
-        room,
-        ports,
-        remote: remote.into_iter().map(|mac| (mac, ())).collect(),
-    }))
-}
-
 /// Any state that a kernel can have.
 fn seen() -> impl Strategy<Value = Segment> {
     let fdb = (proptest::option::of(ip()), any::<bool>())
@@ -169,27 +153,29 @@ fn seen() -> impl Strategy<Value = Segment> {
         })),
         btree_map(port_name(), port(Damage::Possible), 0..4),
         (btree_set(stray, 0..3), btree_map(mac(), fdb, 0..4), btree_map(ip(), mac(), 0..4)),
-        fast_path(Damage::Possible),
+        any::<bool>(),
     )
-        .prop_map(|(namespace, bridge, vxlan, rules, ports, (strays, fdb, neighbours), fast_path)| {
-            // Some states get a guard that differs from the desired one. The number of neighbors only serves as a coin
-            // flip.
-            let guard = (neighbours.len() > 2).then(|| Arc::new(esp::Guard::wrong()));
-            possible(Segment {
-                namespace,
-                bridge,
-                vxlan,
-                rules,
-                ports,
-                strays,
-                admitted: Default::default(),
-                fdb: fdb.into_iter().collect(),
-                guard,
-                neighbours: neighbours.into_iter().collect(),
-                fast_path,
-                forwarding: None,
-            })
-        })
+        .prop_map(
+            |(namespace, bridge, vxlan, rules, ports, (strays, fdb, neighbours), has_old_programs)| {
+                // Some states get a guard that differs from the desired one. The number of neighbors only serves as a coin
+                // flip.
+                let guard = (neighbours.len() > 2).then(|| Arc::new(esp::Guard::wrong()));
+                possible(Segment {
+                    namespace,
+                    bridge,
+                    vxlan,
+                    rules,
+                    ports,
+                    strays,
+                    admitted: Default::default(),
+                    fdb: fdb.into_iter().collect(),
+                    guard,
+                    neighbours: neighbours.into_iter().collect(),
+                    has_old_programs,
+                    forwarding: None,
+                })
+            },
+        )
 }
 
 /// Removes objects that cannot exist without another one.
@@ -213,10 +199,6 @@ fn possible(mut segment: Segment) -> Segment {
     }
     let somewhere = segment.fdb.iter().filter(|(_, entry)| entry.vtep.is_some() || entry.bridged);
     segment.fdb = somewhere.map(|(mac, entry)| (*mac, *entry)).collect();
-    if let Some(path) = &mut segment.fast_path {
-        path.current &= segment.vxlan.is_some();
-        path.ports.retain(|name, _| segment.ports.contains_key(name));
-    }
     let of_port = |a: &Allowed| segment.ports.get(&a.port).is_some_and(|p| p.link.mac == a.mac);
     segment.strays = segment.strays.iter().filter(|a| !of_port(a)).copied().collect();
     segment
@@ -224,15 +206,9 @@ fn possible(mut segment: Segment) -> Segment {
 
 /// Any state that can be desired of this scope.
 fn wanted(scope: Scope) -> impl Strategy<Value = Segment> {
-    let entries =
-        (btree_map(mac(), ip(), 0..4), btree_map(ip(), mac(), 0..4), fast_path(Damage::None), filter());
+    let entries = (btree_map(mac(), ip(), 0..4), btree_map(ip(), mac(), 0..4), filter());
     (bridge(), vxlan(), btree_map(port_name(), port(Damage::None), 0..4), entries, 4789u16..4791).prop_map(
-        move |(bridge, vxlan, ports, (fdb, neighbours, fast_path, filter), data_path_port)| {
-            let of_port = |mut path: FastPath| {
-                path.ports.retain(|name, _| ports.contains_key(name));
-                path
-            };
-            let fast_path = fast_path.map(of_port);
+        move |(bridge, vxlan, ports, (fdb, neighbours, filter), data_path_port)| {
             let gateway = scope == Scope::Gateway;
             // Any interface index will do. The port number is reused only because it varies between states.
             let interfaces = Arc::new([u32::from(data_path_port)].into());
@@ -258,7 +234,7 @@ fn wanted(scope: Scope) -> impl Strategy<Value = Segment> {
                 strays: std::collections::BTreeSet::new(),
                 fdb: fdb.into_iter().filter(|_| !gateway).map(bridged).collect(),
                 neighbours: neighbours.into_iter().filter(|_| !gateway).collect(),
-                fast_path: fast_path.filter(|_| !gateway),
+                has_old_programs: false,
                 forwarding,
             }
         },
@@ -267,9 +243,9 @@ fn wanted(scope: Scope) -> impl Strategy<Value = Segment> {
 
 fn observed() -> impl Strategy<Value = Observed> {
     let broken = || Forwarding { interfaces: Arc::default(), works: false };
-    // Only the first scope, the gateway, forwards IP packets, and never has a fast path.
+    // Only the first scope, the gateway, forwards IP packets. Only networks had programs.
     let gateway = (seen(), any::<bool>()).prop_map(move |(segment, forwards)| Segment {
-        fast_path: None,
+        has_old_programs: false,
         forwarding: (forwards && segment.namespace).then(broken),
         ..segment
     });

@@ -226,7 +226,6 @@ fn desired(networks: &[&LocalNetwork], sandboxes: &[&[usize]]) -> Desired {
         smaller_mtus: Arc::default(),
         outside_mtu: 1400,
         lacks_esp: None,
-        lacks_fast_path: None,
         gateway_cidr: Some("172.18.0.1/16".parse().unwrap()),
         interfaces: Arc::default(),
     };

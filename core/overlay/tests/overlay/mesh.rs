@@ -118,7 +118,6 @@ impl World {
             smaller_mtus: Arc::default(),
             outside_mtu: 1500,
             lacks_esp: None,
-            lacks_fast_path: None,
             gateway_cidr: Some("172.18.0.1/16".parse().unwrap()),
             interfaces: Arc::default(),
         }

@@ -1,51 +1,31 @@
 //! Reads the traffic counters of a network's interfaces.
 //!
-//! "Sent" and "received" are seen from the network's namespace: what a port sends, its sandbox receives. A port's
-//! own counters lack the packets that the fast path delivered to its sandbox. The program has counted those.
+//! "Sent" and "received" are seen from the network's namespace: what a port sends, its sandbox receives.
 
 use crate::KernelError;
-use crate::fast_path::FastPathPrograms;
 use crate::netlink::messages::link_header;
 use crate::netlink::read::link;
 use crate::netlink::socket::NetlinkSocket;
 use crate::netlink::uapi::{GET_LINK, IFLA_STATS64};
-use crate::netlink::wire::{Messages, attr, u32_at, u64_at};
-use std::sync::Arc;
-use swarm_fast_path::Amount;
+use crate::netlink::wire::{Messages, attr, u64_at};
 use swarm_netns::NetNs;
-use swarm_overlay::{InterfaceCounters, OverlayNs, Scope, Traffic};
+use swarm_overlay::{InterfaceCounters, Traffic};
 
-/// The size of `ifinfomsg`, which precedes the attributes of a link message, and the offset of its interface index.
+/// The size of `ifinfomsg`, which precedes the attributes of a link message.
 const LINK_HEADER_BYTES: usize = 16;
-const INDEX_OFFSET: usize = 4;
 
-/// Reads the traffic counters of networks.
-#[derive(Clone)]
-pub struct CounterReader(pub(crate) Arc<FastPathPrograms>);
-
-impl CounterReader {
-    /// The counters of a network's ports and its VXLAN device. `netns`: the network's namespace.
-    pub fn read(&self, network: OverlayNs, netns: &NetNs) -> Result<Vec<InterfaceCounters>, KernelError> {
-        let delivered_to_sandboxes = self.0.received(Scope::Overlay(network))?;
-        let mut interfaces = netns.run(bridge_counters)??;
-        if let Some(delivered) = delivered_to_sandboxes {
-            for (index, counters) in &mut interfaces {
-                let Amount { packets, bytes } = delivered.get(index).copied().unwrap_or_default();
-                counters.sent_past_bridge = Some(Traffic { packets, bytes, dropped: 0 });
-            }
-        }
-        Ok(interfaces.into_iter().map(|(_, counters)| counters).collect())
-    }
+/// The counters of a network's ports and its VXLAN device. `netns`: the network's namespace.
+pub fn network_counters(netns: &NetNs) -> Result<Vec<InterfaceCounters>, KernelError> {
+    netns.run(bridge_counters)?
 }
 
-/// The counters of all ports and VXLAN devices in the calling thread's namespace, with their indices.
-fn bridge_counters() -> Result<Vec<(u32, InterfaceCounters)>, KernelError> {
+/// The counters of all ports and VXLAN devices in the calling thread's namespace.
+fn bridge_counters() -> Result<Vec<InterfaceCounters>, KernelError> {
     let request = |messages: &mut Messages| {
         messages.begin(GET_LINK, 0, &link_header(0, 0, 0));
     };
     let answers = NetlinkSocket::route()?.dump(request, "read the traffic counters")?;
-    let with_index = |body: &[u8]| Some((u32_at(body, INDEX_OFFSET)?, read(body)?));
-    Ok(answers.iter().filter_map(|answer| with_index(&answer.body)).collect())
+    Ok(answers.iter().filter_map(|answer| read(&answer.body)).collect())
 }
 
 /// Reads the body of a link message. `None` if the interface is neither a port nor a VXLAN device.
@@ -70,7 +50,6 @@ pub(crate) fn read(body: &[u8]) -> Option<InterfaceCounters> {
             bytes: tx_bytes?,
             dropped: tx_errors?.saturating_add(tx_dropped?),
         },
-        sent_past_bridge: None,
     })
 }
 
@@ -108,8 +87,8 @@ mod tests {
                 let before = bridge_counters().unwrap();
                 run(send);
                 let after = bridge_counters().unwrap();
-                let passed = |from: &[(u32, InterfaceCounters)], name: &str| {
-                    let (_, port) = from.iter().find(|(_, port)| port.name == name).unwrap();
+                let passed = |from: &[InterfaceCounters], name: &str| {
+                    let port = from.iter().find(|port| port.name == name).unwrap();
                     (port.received, port.sent)
                 };
                 let ((_, sent_before), (_, sent_after)) = (passed(&before, "p2"), passed(&after, "p2"));

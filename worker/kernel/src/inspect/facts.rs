@@ -61,7 +61,6 @@ struct FactInputs {
     data_path: watch::Receiver<DataPathSource>,
     smaller_mtus: watch::Receiver<Arc<BTreeMap<IpAddr, u32>>>,
     networks: watch::Receiver<Vec<IpNet>>,
-    lacks_fast_path: Option<Arc<str>>,
 }
 
 impl FactsWatch {
@@ -71,17 +70,11 @@ impl FactsWatch {
         node: NodeId,
         data_path: DataPathSource,
         gateway: Option<Ipv4Net>,
-        fast_path: FastPathMode,
     ) -> Result<Self, String> {
-        Self::begin(node, data_path, gateway, fast_path).map_err(|e| e.to_string())
+        Self::begin(node, data_path, gateway).map_err(|e| e.to_string())
     }
 
-    fn begin(
-        node: NodeId,
-        data_path: DataPathSource,
-        gateway: Option<Ipv4Net>,
-        fast_path: FastPathMode,
-    ) -> Result<Self, KernelError> {
+    fn begin(node: NodeId, data_path: DataPathSource, gateway: Option<Ipv4Net>) -> Result<Self, KernelError> {
         // Subscribe before reading, so that no change is missed in between.
         let events = EventSocket::for_host()?.into_async()?;
         let mut encryption = EncryptionSupport::default();
@@ -94,7 +87,6 @@ impl FactsWatch {
             data_path: data_path_receiver,
             smaller_mtus: mtus_receiver,
             networks: networks_receiver,
-            lacks_fast_path: fast_path.lacks(),
         };
         let (sender, facts) = watch::channel(read_facts(&mut inputs, &mut encryption)?);
         tokio::spawn(async move {
@@ -113,25 +105,6 @@ impl FactsWatch {
         let mut facts = self.facts.clone();
         let seen = facts.wait_for(|facts| facts.lacks_esp.is_none());
         matches!(tokio::time::timeout(SEEN_WITHIN, seen).await, Ok(Ok(_)))
-    }
-}
-
-/// Whether frames may bypass the bridges of networks.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum FastPathMode {
-    /// If the kernel can do that.
-    #[default]
-    Auto,
-    Off,
-}
-
-impl FastPathMode {
-    /// Why the fast path is not used; `None` if it is.
-    fn lacks(self) -> Option<Arc<str>> {
-        match self {
-            Self::Auto => crate::fast_path::detect().err().map(Arc::from),
-            Self::Off => Some(Arc::from("disabled in the settings")),
-        }
     }
 }
 
@@ -267,7 +240,6 @@ fn read_facts(inputs: &mut FactInputs, encryption: &mut EncryptionSupport) -> Re
         } else {
             encryption.lacks(data_path_addr.is_ipv4(), xfrm::detect)
         },
-        lacks_fast_path: inputs.lacks_fast_path.clone(),
         gateway_cidr: gateway_subnet(&links, &addresses, &routes, inputs.gateway, &networks),
         interfaces: Arc::new(interfaces_with_ipv4(&links, &routes)),
     })

@@ -15,13 +15,6 @@ pub const U32_ACTIONS: u16 = 7;
 pub const ACTION_KIND: u16 = 1;
 pub const ACTION_OPTIONS: u16 = 2;
 pub const MIRRED_PARAMETERS: u16 = 2;
-/// `TCA_BPF_FD`, `TCA_BPF_NAME`, `TCA_BPF_FLAGS`, `TCA_BPF_ID`.
-pub const BPF_FD: u16 = 6;
-pub const BPF_NAME: u16 = 7;
-pub const BPF_FLAGS: u16 = 8;
-pub const BPF_ID: u16 = 11;
-/// `TCA_BPF_FLAG_ACT_DIRECT`: the program's result says what becomes of the frame.
-pub const BPF_DIRECT: u32 = 1;
 /// `TC_ACT_STOLEN`: the frame is not processed further.
 pub const STOLEN: u32 = 4;
 /// `TCA_EGRESS_REDIR`: sends the frame itself.

@@ -4,9 +4,9 @@ use super::actor::{ActorConfig, PassOutcome, run};
 use super::leaving::LeavingNetworks;
 use super::timing::AuditTimes;
 use super::{Counters, ReconcileConfig, ReconcileError};
+use crate::NetlinkScope;
 use crate::scope::open::SharedByScopes;
 use crate::scope::ports::exposed::delete_strays;
-use crate::{CounterReader, FastPathTraffic, NetlinkScope};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -231,15 +231,6 @@ impl ReconcilerHandle {
     pub fn counters(&self) -> Counters {
         let counters = self.registry.counters.lock().clone();
         Counters { last_error: self.registry.first_failure(), ..counters }
-    }
-
-    /// The traffic that has bypassed the bridges of networks since the daemon started.
-    pub fn fast_path_traffic(&self) -> FastPathTraffic {
-        self.registry.shared.fast_path_programs.traffic()
-    }
-
-    pub fn counter_reader(&self) -> CounterReader {
-        CounterReader(self.registry.shared.fast_path_programs.clone())
     }
 
     /// All scopes with their targets, and what is needed to read the kernel's state of each scope.

@@ -3,7 +3,7 @@
 //! This module knows which errors mean that an operation is already done. It does not know why an operation is needed.
 
 use super::open::NetlinkScope;
-use super::{announce, entries, fast_path, forwarding, ports};
+use super::{announce, entries, forwarding, old_programs, ports};
 use crate::netfilter::translation::load_with_fallback;
 use crate::netfilter::{conntrack, nft};
 use crate::netlink::messages;
@@ -37,10 +37,6 @@ impl NetlinkScope {
                 OpGroup::DeletePort => ports::delete(self, group),
                 OpGroup::Announcement => {
                     announce::announce(self, group);
-                    Vec::new()
-                }
-                OpGroup::FastPath => {
-                    fast_path::change(self, group);
                     Vec::new()
                 }
                 OpGroup::Alone
@@ -86,6 +82,7 @@ impl NetlinkScope {
             Act::LoadGuard(_) | Act::DeleteGuard => self.guard_loader.load_newest(),
             Act::Forward(interfaces) => forwarding::change(self, Some(interfaces)),
             Act::StopForwarding => forwarding::change(self, None),
+            Act::DetachPrograms => old_programs::detach(&mut self.here()?.route),
             Act::AddPort(name, link) => ports::add(self, *name, link),
             Act::SetPort { port, want, have } => ports::set(self, *port, want, have.mac),
             // `execute` handles these in groups.
@@ -102,8 +99,7 @@ impl NetlinkScope {
             | Act::PutNeighbour(..)
             | Act::DeleteNeighbour(_)
             | Act::Announce(..)
-            | Act::DeletePort(_)
-            | Act::FastPath(_) => Ok(()),
+            | Act::DeletePort(_) => Ok(()),
         }
     }
 
@@ -238,7 +234,6 @@ enum OpGroup {
     Inside(swarm_overlay::PortName),
     DeletePort,
     Announcement,
-    FastPath,
     /// Never in a batch with others.
     Alone,
 }
@@ -250,7 +245,6 @@ impl OpGroup {
                 Self::Entry
             }
             Act::Announce(..) => Self::Announcement,
-            Act::FastPath(_) => Self::FastPath,
             Act::DeletePort(_) => Self::DeletePort,
             Act::Allow(_) | Act::Admit(_) | Act::Forbid(_) | Act::Revoke(_) => Self::Element,
             Act::AddAddress(port, ..)
@@ -271,6 +265,7 @@ impl OpGroup {
             | Act::DeleteGuard
             | Act::Forward(_)
             | Act::StopForwarding
+            | Act::DetachPrograms
             | Act::AddPort(..)
             | Act::SetPort { .. } => Self::Alone,
         }

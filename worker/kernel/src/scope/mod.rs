@@ -5,10 +5,10 @@
 pub mod announce;
 pub mod entries;
 pub mod execute;
-pub mod fast_path;
 pub mod forwarding;
 pub mod observe;
 pub mod observe_sandbox;
+mod old_programs;
 pub mod open;
 pub mod ports;
 pub mod translate;

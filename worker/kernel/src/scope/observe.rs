@@ -5,7 +5,7 @@
 use super::observe_sandbox::ObservedSandbox;
 use super::open::{NetlinkScope, OpenNamespace};
 use super::ports::{exposed, macvlan, tap};
-use super::{fast_path, forwarding};
+use super::{forwarding, old_programs};
 use crate::netfilter::{admissions, filter};
 use crate::netlink::messages;
 use crate::netlink::port_links::other_end;
@@ -63,7 +63,7 @@ impl NetlinkScope {
         }
         merge_allowed(&mut segment, allowed);
         if scope != Scope::Gateway {
-            segment.fast_path = fast_path::observe(self, &links, want)?;
+            segment.has_old_programs = !old_programs::devices(&mut self.here()?.route)?.is_empty();
         }
         Ok(segment)
     }

@@ -2,7 +2,6 @@
 //!
 //! An open socket keeps its namespace alive, so everything that is no longer needed is closed here.
 
-use crate::fast_path::FastPathPrograms;
 use crate::netfilter::guard_loader::GuardLoader;
 use crate::netlink::query::index_of;
 use crate::netlink::socket::{Failure, NetlinkSocket};
@@ -22,7 +21,6 @@ use swarm_overlay::{
 pub struct NetlinkScope {
     pub scope: Scope,
     pub guard_loader: Arc<GuardLoader>,
-    pub fast_path_programs: Arc<FastPathPrograms>,
     netns_dir: PathBuf,
     opened: Option<OpenNamespace>,
     sandboxes: BTreeMap<NetnsPath, SandboxNamespace>,
@@ -39,7 +37,6 @@ pub struct NetlinkScope {
 #[derive(Clone, Default)]
 pub struct SharedByScopes {
     pub guard_loader: Arc<GuardLoader>,
-    pub fast_path_programs: Arc<FastPathPrograms>,
     pub listeners: Arc<SandboxListeners>,
 }
 
@@ -70,7 +67,6 @@ impl NetlinkScope {
         Self {
             scope,
             guard_loader: shared.guard_loader.clone(),
-            fast_path_programs: shared.fast_path_programs.clone(),
             netns_dir,
             opened: None,
             sandboxes: BTreeMap::new(),
@@ -152,7 +148,6 @@ impl NetlinkScope {
     /// Removes the namespace's name. The kernel deletes the namespace when nothing uses it anymore.
     pub fn delete(&mut self) -> Result<(), KernelError> {
         self.close();
-        self.fast_path_programs.forget(self.scope);
         Ok(self.path().map_or(Ok(()), |path| swarm_netns::remove(&path))?)
     }
 

@@ -3,7 +3,7 @@
 use crate::net::{self, World, must};
 use std::net::{IpAddr, TcpListener, TcpStream};
 use std::sync::Arc;
-use swarm_kernel::{DataPathSource, FactsWatch, FastPathMode};
+use swarm_kernel::{DataPathSource, FactsWatch};
 use swarm_overlay::HostFacts;
 use tokio::time::timeout;
 
@@ -18,7 +18,7 @@ fn facts_follow_the_mtu_and_find_a_free_gateway_subnet() {
     must(&host.ns, "ip address add 172.18.9.1/24 dev eth0");
     let (node, addr, ns) = (host.node, host.addr, host.ns.clone());
     host.block_on(move |_| async move {
-        let mut watch = FactsWatch::start(node, source(addr), None, FastPathMode::Auto).await.unwrap();
+        let mut watch = FactsWatch::start(node, source(addr), None).await.unwrap();
         let first = watch.facts.borrow_and_update().clone();
         let gateway = Some("172.19.0.1/16".parse().unwrap());
         // This test works with and without ESP.
@@ -30,7 +30,6 @@ fn facts_follow_the_mtu_and_find_a_free_gateway_subnet() {
             smaller_mtus: Arc::default(),
             outside_mtu: 1450,
             lacks_esp,
-            lacks_fast_path: None,
             gateway_cidr: gateway,
             interfaces: Arc::new([net::index_of(&ns, "eth0")].into()),
         };
@@ -70,7 +69,7 @@ fn every_next_hop_of_a_route_counts() {
     must(&host.ns, &format!("ip route add 172.16.0.0/12 {hops}"));
     let (node, addr) = (host.node, host.addr);
     host.block_on(move |_| async move {
-        let watch = FactsWatch::start(node, source(addr), None, FastPathMode::Auto).await.unwrap();
+        let watch = FactsWatch::start(node, source(addr), None).await.unwrap();
         let facts = watch.facts.borrow().clone();
         assert_eq!(facts.gateway_cidr, Some("198.18.0.1/16".parse().unwrap()), "172.16.0.0/12 is in use");
         assert_eq!((facts.underlay_mtu, facts.outside_mtu), (1500, 1400));

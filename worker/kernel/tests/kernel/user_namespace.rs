@@ -64,8 +64,6 @@ fn port_is_redirected_in_a_user_namespace_and_again_after_a_flush() {
 fn gateway_works_in_a_user_namespace_and_a_restart_keeps_its_rules() {
     in_user_namespace("gateway_works_in_a_user_namespace_and_a_restart_keeps_its_rules", || {
         let mut world = World::new(2, 1500);
-        // A user namespace may not load BPF programs.
-        world.set_fast_path(false);
         let network = world.network(1, &["10.0.1.0/24"], |_| {});
         let a = world.sandbox(0, 1);
         world.attach(0, network, a, &["10.0.1.2/24"]);

@@ -61,7 +61,6 @@ fn check_desired_state(assigned: &NodeAssignment) {
             smaller_mtus: Arc::default(),
             outside_mtu: 1500,
             lacks_esp: None,
-            lacks_fast_path: None,
             gateway_cidr: None,
             interfaces: Arc::default(),
         };

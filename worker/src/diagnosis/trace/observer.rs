@@ -111,7 +111,6 @@ impl Observer {
         let netns = if is_machine { None } else { Some(host.sandboxes.live.get(sandbox.id)?.netns.clone()) };
         let port = sandbox.port_name(link);
         let mut sources = sources(host, &observed, port);
-        // On the fast path, packets reach the sandbox's end of the port without passing the other one.
         let inner_end = if is_machine { port.to_string() } else { link.ifname.to_string() };
         sources.push(CaptureSource {
             point: CapturePoint::Port,

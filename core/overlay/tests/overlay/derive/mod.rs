@@ -51,7 +51,6 @@ fn cluster() -> Cluster {
         smaller_mtus: Arc::default(),
         outside_mtu: 1500,
         lacks_esp: None,
-        lacks_fast_path: None,
         gateway_cidr: Some("172.18.0.1/16".parse().expect("a subnet")),
         interfaces: Arc::default(),
     };
@@ -160,7 +159,7 @@ fn interface_moved_by_an_engine_is_not_created_anew() {
 }
 
 #[test]
-fn new_remote_endpoint_costs_three_steps() {
+fn new_remote_endpoint_costs_two_steps() {
     let mut cluster = cluster();
     cluster.local(1, 1, &["10.0.1.2/24"]);
     for n in 10..200u16 {
@@ -178,12 +177,9 @@ fn new_remote_endpoint_costs_three_steps() {
                 "bridge -n {ns} fdb replace 02:42:0a:00:01:fa dev vxlan0 self master static dst 192.0.2.2"
             ),
             format!("ip -n {ns} neighbour replace 10.0.1.250 lladdr 02:42:0a:00:01:fa dev br0 nud permanent"),
-            format!(
-                "ip netns exec {ns} bpftool map update name destinations key 02:42:0a:00:01:fa value vxlan0"
-            ),
         ]
     );
-    assert_eq!(delta(&after, &before).len(), 3);
+    assert_eq!(delta(&after, &before).len(), 2);
     // The endpoint moves to another node, with its MAC and address.
     let mut moved = cluster.assigned.endpoints[&id(4, 500)].clone();
     moved.node = id(1, 3);
@@ -197,22 +193,14 @@ fn new_remote_endpoint_costs_three_steps() {
 }
 
 #[test]
-fn fast_path_knows_endpoints_but_not_exposed_ports() {
+fn programs_of_an_earlier_release_are_detached_before_anything_else_changes() {
     let mut cluster = cluster();
     cluster.local(1, 1, &["10.0.1.2/24"]);
-    cluster.local(2, 1, &["10.0.1.3/24"]);
-    cluster.sandboxes[1].exposed.insert(id(4, 2));
-    cluster.endpoint(9, 1, 2, &["10.0.1.9/24"]);
-    let path = cluster.overlay(1).fast_path.clone().expect("a fast path");
-    let port = FastPort {
-        mac: MacAddr([2, 0x42, 10, 0, 1, 2]),
-        addresses: [IpAddr::from([10, 0, 1, 2])].into(),
-        role: FastPortRole::Plain,
-    };
-    assert_eq!(path.ports, [(PortName::of_endpoint(id(4, 1)), Arc::new(port))].into());
-    assert!(path.remote.keys().eq([&MacAddr([2, 0x42, 10, 0, 1, 9])]));
-    cluster.facts.lacks_fast_path = Some("the kernel cannot".into());
-    assert_eq!(cluster.overlay(1).fast_path, None);
+    let remote = cluster.endpoint(9, 1, 2, &["10.0.1.9/24"]);
+    let have = Segment { has_old_programs: true, ..Segment::clone(&cluster.overlay(1)) };
+    cluster.assigned.endpoints.remove(&remote);
+    let ops = diff_segment(Scope::Overlay(OverlayNs::of(id(2, 1))), &have, &cluster.overlay(1));
+    assert!(matches!(ops.as_slice(), [Op { act: Act::DetachPrograms, .. }, _, ..]), "{ops:?}");
 }
 
 #[test]

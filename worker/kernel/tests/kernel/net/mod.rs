@@ -127,7 +127,6 @@ impl World {
             smaller_mtus: Arc::default(),
             outside_mtu: mtu,
             lacks_esp: None,
-            lacks_fast_path: None,
             gateway_cidr: Some("172.18.0.1/16".parse().unwrap()),
             interfaces: Arc::new([index_of(&ns, "eth0")].into()),
         };
@@ -145,12 +144,6 @@ impl World {
         let (runtime, reconciler) = start(&ns, &dir);
         let sandboxes = Vec::new();
         self.hosts.push(Host { node, addr, ns, dir, facts, sandboxes, reconciler, runtime: Some(runtime) });
-    }
-
-    /// Whether frames may bypass the bridges from the next [`Self::apply`] on. At first they may.
-    pub fn set_fast_path(&mut self, on: bool) {
-        let reason = || Arc::from("switched off by a test");
-        self.hosts.iter_mut().for_each(|host| host.facts.lacks_fast_path = (!on).then(reason));
     }
 
     pub fn network(

@@ -1,4 +1,4 @@
-//! Tests that `ingress` carries only connections from routers to target ports, over the bridge and on the fast path.
+//! Tests that `ingress` carries only connections from routers to target ports.
 
 use super::frames;
 use crate::net::{World, eventually, must, run};
@@ -94,43 +94,36 @@ fn ingress(world: &mut World) -> NetworkId {
 
 #[test]
 fn only_routers_reach_endpoints_and_only_at_target_ports() {
-    for fast_path in [true, false] {
-        let mut world = World::new(2, 1500);
-        world.set_fast_path(fast_path);
-        let network = ingress(&mut world);
-        let [service, neighbor, remote] =
-            [(0, 2), (0, 3), (1, 4)].map(|(host, number)| join(&mut world, network, host, number, false));
-        let routers = [(0, 5), (1, 6)].map(|(host, number)| join(&mut world, network, host, number, true));
-        for router in &routers {
-            // The service sends first, so it has to find the router by ARP.
-            assert!(service.delivers(router, 40_000, 1, ARRIVES));
-            assert!(router.connects(&service, TCP_TARGET, ARRIVES));
-            for bytes in [1, 4000] {
-                assert!(router.delivers(&service, UDP_TARGET, bytes, ARRIVES));
-                assert!(!router.delivers(&service, TCP_TARGET, bytes, IS_DROPPED));
-            }
-            assert!(!router.connects(&service, UDP_TARGET, IS_DROPPED));
-            must(&router.ns, "ping -c 1 -W 60 10.0.0.2");
-            // An ICMP error from the router arrives.
-            let socket = service.ns.run(|| UdpSocket::bind(service.at(0))).unwrap().unwrap();
-            socket.set_read_timeout(Some(ARRIVES)).unwrap();
-            socket.connect(router.at(9)).and_then(|()| socket.send(&[0])).unwrap();
-            assert_eq!(socket.recv(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionRefused);
+    let mut world = World::new(2, 1500);
+    let network = ingress(&mut world);
+    let [service, neighbor, remote] =
+        [(0, 2), (0, 3), (1, 4)].map(|(host, number)| join(&mut world, network, host, number, false));
+    let routers = [(0, 5), (1, 6)].map(|(host, number)| join(&mut world, network, host, number, true));
+    for router in &routers {
+        // The service sends first, so it has to find the router by ARP.
+        assert!(service.delivers(router, 40_000, 1, ARRIVES));
+        assert!(router.connects(&service, TCP_TARGET, ARRIVES));
+        for bytes in [1, 4000] {
+            assert!(router.delivers(&service, UDP_TARGET, bytes, ARRIVES));
+            assert!(!router.delivers(&service, TCP_TARGET, bytes, IS_DROPPED));
         }
-        assert!(routers[0].delivers_as_first_router(routers[0].mac(), &service, ARRIVES));
-        let traffic = world.hosts[0].reconciler.fast_path_traffic();
-        for way in [traffic.to_other_hosts, traffic.from_other_hosts, traffic.within_host] {
-            assert_eq!(way.packets > 0, fast_path, "{traffic:?}");
-        }
-        for other in [neighbor, remote] {
-            other.learn(&service);
-            service.learn(&other);
-            assert!(!other.connects(&service, TCP_TARGET, IS_DROPPED));
-            assert!(!other.delivers(&service, UDP_TARGET, 1, IS_DROPPED));
-            assert!(run(&other.ns, "ping -c 1 -W 0.05 10.0.0.2").is_err());
-            for mac in [other.mac(), routers[0].mac()] {
-                assert!(!other.delivers_as_first_router(mac, &service, IS_DROPPED));
-            }
+        assert!(!router.connects(&service, UDP_TARGET, IS_DROPPED));
+        must(&router.ns, "ping -c 1 -W 60 10.0.0.2");
+        // An ICMP error from the router arrives.
+        let socket = service.ns.run(|| UdpSocket::bind(service.at(0))).unwrap().unwrap();
+        socket.set_read_timeout(Some(ARRIVES)).unwrap();
+        socket.connect(router.at(9)).and_then(|()| socket.send(&[0])).unwrap();
+        assert_eq!(socket.recv(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionRefused);
+    }
+    assert!(routers[0].delivers_as_first_router(routers[0].mac(), &service, ARRIVES));
+    for other in [neighbor, remote] {
+        other.learn(&service);
+        service.learn(&other);
+        assert!(!other.connects(&service, TCP_TARGET, IS_DROPPED));
+        assert!(!other.delivers(&service, UDP_TARGET, 1, IS_DROPPED));
+        assert!(run(&other.ns, "ping -c 1 -W 0.05 10.0.0.2").is_err());
+        for mac in [other.mac(), routers[0].mac()] {
+            assert!(!other.delivers_as_first_router(mac, &service, IS_DROPPED));
         }
     }
 }

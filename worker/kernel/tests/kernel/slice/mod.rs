@@ -1,10 +1,10 @@
 //! Tests connections between sandboxes: the first packet arrives, addresses cannot be forged, and nothing is left behind.
 
 mod exposed;
-mod fast_path;
 mod frames;
 mod ingress;
 mod leftovers;
+mod old_programs;
 mod policy;
 mod spoofing;
 mod taps;

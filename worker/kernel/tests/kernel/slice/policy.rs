@@ -1,4 +1,4 @@
-//! Tests that the kernel enforces exactly what `swarm_model::policy_decision` decides, over the bridge and on the fast path.
+//! Tests that the kernel enforces exactly what `swarm_model::policy_decision` decides.
 
 use crate::net::{World, eventually, must, run};
 use proptest::prelude::*;
@@ -102,52 +102,44 @@ fn policy() -> impl Strategy<Value = Option<Policy>> {
 
 #[test]
 fn kernel_allows_exactly_what_the_policies_decide() {
-    for fast_path in [true, false] {
-        let mut world = World::new(2, 1500);
-        world.set_fast_path(fast_path);
-        let network = network(&mut world);
-        let members =
-            [(0, 2, "shop_web"), (0, 3, "shop_db"), (1, 4, "shop_web"), (1, 5, "blog_web"), (1, 6, "cron")]
-                .map(|(host, number, name)| Member::join(&mut world, network, host, number, name));
-        let connection =
-            (0..5usize, 1..5usize, 0..2usize, select(&PORTS), select(&[Protocol::Tcp, Protocol::Udp]));
-        let round = (prop::collection::vec(policy(), 5), prop::collection::vec(connection, 20));
-        let mut runner = TestRunner::new_with_rng(
-            ProptestConfig::default(),
-            TestRng::deterministic_rng(RngAlgorithm::ChaCha),
-        );
-        let mut results = [0; 2];
-        for _ in 0..12 {
-            let (policies, connections) = round.new_tree(&mut runner).unwrap().current();
-            members.iter().zip(policies).for_each(|(member, policy)| member.set_policy(&mut world, policy));
-            world.apply_all();
-            for (from, offset, family, port, protocol) in connections {
-                let (caller, receiver) = (&members[from], &members[(from + offset) % members.len()]);
-                let (port, from, to) =
-                    (HostPort { protocol, port }, caller.endpoint(&world), receiver.endpoint(&world));
-                let verdict = to
-                    .policy()
-                    .map(|policy| decide(policy, &Identity::of(to), &Identity::of(from), Some(port)));
-                let is_allowed = verdict != Some(Verdict::Denied);
-                let reaches =
-                    caller.reaches(receiver, family, port, if is_allowed { ARRIVES } else { IS_DROPPED });
-                assert_eq!(
-                    reaches, is_allowed,
-                    "{:?} to {port} of {:?}, family {family}",
-                    from.labels, to.labels
-                );
-                results[usize::from(is_allowed)] += 1;
-            }
+    let mut world = World::new(2, 1500);
+    let network = network(&mut world);
+    let members =
+        [(0, 2, "shop_web"), (0, 3, "shop_db"), (1, 4, "shop_web"), (1, 5, "blog_web"), (1, 6, "cron")]
+            .map(|(host, number, name)| Member::join(&mut world, network, host, number, name));
+    let connection =
+        (0..5usize, 1..5usize, 0..2usize, select(&PORTS), select(&[Protocol::Tcp, Protocol::Udp]));
+    let round = (prop::collection::vec(policy(), 5), prop::collection::vec(connection, 20));
+    let mut runner =
+        TestRunner::new_with_rng(ProptestConfig::default(), TestRng::deterministic_rng(RngAlgorithm::ChaCha));
+    let mut results = [0; 2];
+    for _ in 0..12 {
+        let (policies, connections) = round.new_tree(&mut runner).unwrap().current();
+        members.iter().zip(policies).for_each(|(member, policy)| member.set_policy(&mut world, policy));
+        world.apply_all();
+        for (from, offset, family, port, protocol) in connections {
+            let (caller, receiver) = (&members[from], &members[(from + offset) % members.len()]);
+            let (port, from, to) =
+                (HostPort { protocol, port }, caller.endpoint(&world), receiver.endpoint(&world));
+            let verdict =
+                to.policy().map(|policy| decide(policy, &Identity::of(to), &Identity::of(from), Some(port)));
+            let is_allowed = verdict != Some(Verdict::Denied);
+            let reaches =
+                caller.reaches(receiver, family, port, if is_allowed { ARRIVES } else { IS_DROPPED });
+            assert_eq!(
+                reaches, is_allowed,
+                "{:?} to {port} of {:?}, family {family}",
+                from.labels, to.labels
+            );
+            results[usize::from(is_allowed)] += 1;
         }
-        assert!(results.iter().all(|count| *count > 50), "{results:?}");
-        assert_eq!(world.hosts[0].reconciler.fast_path_traffic().from_other_hosts.packets > 0, fast_path);
     }
+    assert!(results.iter().all(|count| *count > 50), "{results:?}");
 }
 
 #[test]
 fn policy_counts_outlives_the_daemon_and_is_repaired() {
     let mut world = World::new(1, 1500);
-    world.set_fast_path(false);
     let network = network(&mut world);
     let [web, db, cron] = [(2, "shop_web"), (3, "shop_db"), (4, "cron")]
         .map(|(number, name)| Member::join(&mut world, network, 0, number, name));

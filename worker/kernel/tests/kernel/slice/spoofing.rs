@@ -16,14 +16,9 @@ fn neighbours(world: &mut World) -> (NetNs, NetNs) {
 
 #[test]
 fn sandboxes_cannot_forge_their_address() {
-    for fast_path in [true, false] {
-        let mut world = World::new(1, 1500);
-        world.set_fast_path(fast_path);
-        let (a, b) = neighbours(&mut world);
-        assert_forged_frames_are_dropped(&a, &b);
-        let bypassed = world.hosts[0].reconciler.fast_path_traffic().within_host.packets;
-        assert_eq!(bypassed > 0, fast_path, "{bypassed} packets took the fast path");
-    }
+    let mut world = World::new(1, 1500);
+    let (a, b) = neighbours(&mut world);
+    assert_forged_frames_are_dropped(&a, &b);
 }
 
 /// `a` has 10.0.1.2 and fd00:1::2, `b` the next ones.
