@@ -17,7 +17,7 @@ const SECONDS: u32 = 2;
 const ECHOES: usize = 4000;
 const BY_HAND: &str = "manual VXLAN";
 
-/// Two overlays. Each has two ends, and an iperf3 server at the second one.
+/// Two overlays on hosts with Docker's masquerade rule. Each has two ends, and an iperf3 server at the second one.
 pub struct Overlays<'r> {
     hosts: [&'r Host; 2],
     /// The hosts of the overlay made by hand.
@@ -35,6 +35,7 @@ impl<'r> Overlays<'r> {
         let mtu = mtu.split_whitespace().skip_while(|w| *w != "mtu").nth(1).context("no mtu")?.parse()?;
         let plain_hosts = rig.hosts_without_daemon();
         let hand = handmade::build(plain_hosts, mtu)?;
+        handmade::add_docker_rule(&[[manager, worker], plain_hosts].concat())?;
         let servers = vec![listen(&ours)?, listen(&hand)?];
         Ok(Self { hosts: [manager, worker], plain_hosts, ours, hand, servers })
     }
@@ -43,6 +44,7 @@ impl<'r> Overlays<'r> {
         for server in &mut self.servers {
             server.end()?;
         }
+        handmade::remove_docker_rule(&[self.hosts, self.plain_hosts].concat())?;
         detach_ends(self.hosts)?;
         for end in &self.hand {
             end.space.sh("ip netns del overlay; ip netns del end")?.ok()?;

@@ -7,6 +7,26 @@ use swarm_tests::Host;
 
 const VNI: u32 = 42;
 
+/// The rule that every Docker engine adds. It makes the host track and translate all connections.
+const MASQUERADE: &str = "POSTROUTING -s 172.17.0.0/16 ! -o docker0 -j MASQUERADE";
+
+/// Gives hosts without an engine the cost per packet that Docker's masquerade rule has.
+pub fn add_docker_rule(hosts: &[&Host]) -> Result<()> {
+    hosts.iter().try_for_each(|host| host.sh(&format!("iptables -t nat -A {MASQUERADE}"))?.ok().map(drop))
+}
+
+pub fn remove_docker_rule(hosts: &[&Host]) -> Result<()> {
+    hosts.iter().try_for_each(remove_from)
+}
+
+/// An empty table would still have its hooks. It stays if an engine has left rules in it.
+fn remove_from(host: &&Host) -> Result<()> {
+    let script = format!(
+        "iptables -t nat -D {MASQUERADE} && {{ iptables -t nat -S | grep -qv '^-P' || nft delete table ip nat; }}"
+    );
+    host.sh(&script)?.ok().map(drop)
+}
+
 /// Returns the two ends, 10.99.0.1 and 10.99.0.2, each in its own namespace. `mtu` is the MTU of the overlay.
 pub fn build<'h>(hosts: [&'h Host; 2], mtu: u32) -> Result<[OverlayEnd<'h>; 2]> {
     let [one, two] = hosts;
