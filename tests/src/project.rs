@@ -146,6 +146,7 @@ impl<'h> Project<'h> {
         command.arg(program).args(words.split_whitespace());
         command.env("DOCKER_CONFIG", self.home.join("docker")).env("DOCKER_HOST", &self.engine_url);
         command.env("TMPDIR", self.home.join("tmp")).env("XDG_DATA_HOME", self.data_home());
+        command.env("XDG_CACHE_HOME", self.home.join("cache"));
         for variable in ["DOCKER_CONTEXT", "BUILDX_BUILDER", "COMPOSE_FILE", "HTTP_PROXY", "http_proxy"] {
             command.env_remove(variable);
         }

@@ -12,7 +12,7 @@ mod target;
 pub use failover::warn_without_failover;
 pub use identity::Identity;
 pub use outage::OUTAGE_TIMEOUT;
-pub use socket::socket_error;
+pub use socket::{channel_over, socket_error};
 pub use target::Target;
 
 use crate::args::connection::Host;

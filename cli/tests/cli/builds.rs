@@ -47,6 +47,9 @@ async fn deploy_to(
     command
         .env("PATH", format!("{}:/usr/bin:/bin", directory.display()))
         .env("TMPDIR", directory.join("tmp"));
+    fs::create_dir(directory.join("cli-plugins")).unwrap();
+    fs::write(directory.join("cli-plugins/docker-buildx"), "").unwrap();
+    command.env("DOCKER_CONFIG", directory);
     command.env("ARCHITECTURE", "amd64").env("BAKE", "true").envs(variables.iter().copied());
     let outcome = finish(command).await;
     assert_eq!(daemon.count_asked("CreateService"), 0);
@@ -56,7 +59,7 @@ async fn deploy_to(
 
 #[tokio::test]
 async fn dry_run_builds_and_prints_only_the_plan_without_saving() {
-    let (outcome, calls) = deploy("--dry-run", ".", &[]).await;
+    let (outcome, calls) = deploy("--dry-run", "..", &[]).await;
     assert_eq!(
         (outcome.code, outcome.out.as_str()),
         (0, "+ network site_default\n+ service site_app\n"),
@@ -67,6 +70,12 @@ async fn dry_run_builds_and_prints_only_the_plan_without_saving() {
         calls.contains("--allow=fs.read=/") && !calls.lines().any(|call| call.starts_with("save")),
         "{calls}"
     );
+}
+
+#[tokio::test]
+async fn build_of_the_working_directory_starts_buildx_once() {
+    let (outcome, calls) = deploy("--dry-run", ".", &[]).await;
+    assert_eq!((outcome.code, calls.matches("buildx ").count()), (0, 1), "{outcome:?} {calls}");
 }
 
 #[tokio::test]
@@ -87,7 +96,7 @@ async fn failed_or_interrupted_build_changes_nothing_and_removes_its_tag() {
 }
 
 #[tokio::test]
-async fn builder_that_cannot_run_the_nodes_programs_is_not_started() {
+async fn builder_that_cannot_run_the_nodes_programs_is_explained() {
     let running = r#"{dockerfile_inline: "FROM a\nRUN true"}"#;
     for (build, driver, platforms, is_built) in [
         (running, "docker", "linux/arm64, linux/arm/v7", false),
@@ -95,9 +104,19 @@ async fn builder_that_cannot_run_the_nodes_programs_is_not_started() {
         (running, "docker-container", "linux/arm64", true),
         (r#"{dockerfile_inline: "FROM a"}"#, "docker", "linux/arm64", true),
     ] {
-        let (outcome, calls) =
-            deploy("--dry-run", build, &[("DRIVER", driver), ("PLATFORMS", platforms)]).await;
-        assert_eq!((outcome.code == 0, calls.contains("--provenance")), (is_built, is_built), "{outcome:?}");
+        let variables = [
+            ("DRIVER", driver),
+            ("PLATFORMS", platforms),
+            ("BAKE", if is_built { "true" } else { "exit 1" }),
+        ];
+        let (outcome, calls) = deploy("--dry-run", build, &variables).await;
+        // A client with the nodes' CPU asks the builder only after a failure.
+        let is_started = is_built || cfg!(target_arch = "x86_64");
+        assert_eq!(
+            (outcome.code == 0, calls.contains("--provenance")),
+            (is_built, is_started),
+            "{outcome:?}"
+        );
         assert_eq!(outcome.err.contains("--install amd64"), !is_built, "{outcome:?}");
     }
 }

@@ -257,6 +257,7 @@ impl Daemon {
 
 pub fn swarmctl() -> tokio::process::Command {
     let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_swarmctl"));
+    command.env("XDG_CACHE_HOME", "/dev/null");
     command.env("SWARM_CONFIG", "/nonexistent").env_remove("SWARM_CONTEXT");
     command.env_remove("COLUMNS").env_remove("SWARM_HOST").stdin(Stdio::null()).kill_on_drop(true);
     command

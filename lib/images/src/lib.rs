@@ -2,7 +2,7 @@
 //!
 //! Entry points:
 //!
-//! - `saved/`: reads the output of `docker save`
+//! - `saved/`: reads the output of `docker save`, and finds programs in layers
 //! - `load.rs`: writes the input of `docker load`
 //! - `project_files/`: packs and encrypts the files that a stack mounts
 
@@ -15,4 +15,7 @@ mod saved;
 pub use config::{ConfigError, ImageConfig};
 pub use inflate::{BlobError, Inflater, compress, sha256};
 pub use load::{LoadArchive, LoadArchiveError};
-pub use saved::{Extent, ForeignProgram, Launch, SavedError, SavedImage, SavedLayer};
+pub use saved::{
+    Extent, Files, ForeignProgram, Launch, Lookups, SavedError, SavedImage, SavedLayer, SparseArchive,
+    UnreadLayer,
+};

@@ -10,6 +10,7 @@ mod managers;
 mod project_files;
 mod project_volumes;
 mod restore;
+mod single_layers;
 mod uploads;
 
 use crate::code;

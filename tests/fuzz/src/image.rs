@@ -1,7 +1,8 @@
 //! Reads the bytes as an archive of `docker save`, as an image's config, and as a compressed blob.
 
+use std::collections::BTreeMap;
 use std::io::Cursor;
-use swarm_images::{BlobError, ImageConfig, Inflater, Launch, SavedImage, sha256};
+use swarm_images::{BlobError, Files, ImageConfig, Inflater, Launch, SavedImage, sha256};
 use swarm_model::{Digest, MAX_IMAGE_LAYERS};
 
 const MAX_INFLATED_BYTES: u64 = 4096;
@@ -12,7 +13,12 @@ pub fn image_archive(bytes: &[u8]) {
         let extent = image.layers[digest].extent;
         assert!(extent.offset + extent.size <= bytes.len() as u64);
     }
-    if let Some(program) = image.foreign_program(Cursor::new(bytes), vec![Launch::default()]) {
+    let mut files = Files::new(&image.config.layers, &BTreeMap::new());
+    for (digest, layer) in &image.layers {
+        // The search stops at a layer that is invalid.
+        let _ = files.read_layer(*digest, Cursor::new(bytes), *layer);
+    }
+    if let Ok(Some(program)) = files.foreign_program(&image.config_json, &[Launch::default()]) {
         assert_ne!(program.architecture, image.config.platform.architecture);
     }
 }

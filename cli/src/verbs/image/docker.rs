@@ -1,17 +1,19 @@
 //! Runs the user's `docker`, so that its contexts and `DOCKER_HOST` apply.
 
-use crate::client::request_id;
+use super::export::{spool_directory, unlinked_file};
 use crate::error::CliError;
 use serde::Deserialize;
+use std::collections::BTreeSet;
 use std::fs::File;
-use std::io;
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
+use swarm_images::SparseArchive;
 use swarm_model::{Digest, Platform};
 use swarm_proto::stream::CHUNK_BYTES;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::Command;
 use tokio::time::timeout;
 
@@ -32,8 +34,19 @@ pub struct InspectedImage {
     pub os: String,
     #[serde(default)]
     pub architecture: String,
+    #[serde(default)]
+    pub size: u64,
+    repo_tags: Option<Vec<String>>,
+    #[serde(rename = "RootFS")]
+    root_fs: Option<RootFs>,
     descriptor: Option<Descriptor>,
     graph_driver: Option<GraphDriver>,
+}
+
+#[derive(Deserialize)]
+struct RootFs {
+    #[serde(rename = "Layers")]
+    layers: Option<Vec<Digest>>,
 }
 
 #[derive(Deserialize)]
@@ -55,14 +68,34 @@ struct GraphDriver {
 }
 
 impl InspectedImage {
-    /// The ID is the config's digest in the classic image store, and the manifest's in containerd's.
+    /// The ID is the config's digest in the classic image store, and that of a manifest or an index in containerd's.
+    pub(super) fn digest(&self) -> io::Result<Digest> {
+        self.id.parse().map_err(io::Error::other)
+    }
+
+    /// The other drivers of the classic store have the names of containerd's snapshotters.
+    pub(super) fn is_in_classic_store(&self) -> bool {
+        self.graph_driver.as_ref().is_some_and(|driver| matches!(driver.name.as_str(), "overlay2" | "vfs"))
+    }
+
     pub(super) fn config_digest(&self) -> Option<Digest> {
-        // The other drivers of the classic store have the names of containerd's snapshotters.
-        if self.graph_driver.as_ref().is_some_and(|driver| matches!(driver.name.as_str(), "overlay2" | "vfs"))
-        {
-            return self.id.parse().ok();
+        if self.is_in_classic_store() {
+            return self.digest().ok();
         }
         self.descriptor.as_ref()?.annotations.as_ref()?.config.as_ref()?.parse().ok()
+    }
+
+    pub(super) fn platform(&self) -> Platform {
+        Platform { os: self.os.clone(), architecture: self.architecture.clone() }
+    }
+
+    /// The uncompressed digests, lowest first.
+    pub(super) fn layers(&self) -> &[Digest] {
+        self.root_fs.as_ref().and_then(|root| root.layers.as_deref()).unwrap_or_default()
+    }
+
+    pub(super) fn tags(&self) -> &[String] {
+        self.repo_tags.as_deref().unwrap_or_default()
     }
 }
 
@@ -86,6 +119,10 @@ impl LocalDocker {
         })
     }
 
+    pub(super) fn binary(&self) -> &Path {
+        &self.binary
+    }
+
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.binary);
         command.stdin(Stdio::null()).kill_on_drop(true);
@@ -101,16 +138,21 @@ impl LocalDocker {
         })
     }
 
-    /// Returns the archive as a file without a name. `platform` requires Docker 28.
-    pub(super) async fn save(&self, image: &str, platform: Option<&Platform>) -> Result<File, RunError> {
+    /// Returns the archive as a file without a name, and those of the `unneeded` layers that it lacks. `platform` requires Docker 28.
+    pub(super) async fn save(
+        &self,
+        image: &str,
+        platform: Option<&Platform>,
+        unneeded: BTreeSet<Digest>,
+    ) -> Result<(File, BTreeSet<Digest>), RunError> {
         let flag = platform.map(|platform| format!("--platform={}/{}", platform.os, platform.architecture));
         let args: Vec<&str> = ["save"].into_iter().chain(flag.as_deref()).chain(["--", image]).collect();
-        let mut spool = tokio::fs::File::from_std(unlinked_file().map_err(RunError::Output)?);
+        let mut spool = SparseArchive::new(unlinked_file().map_err(RunError::Output)?, unneeded);
         self.run(&args, &mut spool).await?;
-        Ok(spool.into_std().await)
+        Ok(spool.finish())
     }
 
-    async fn run(&self, args: &[&str], output: &mut (impl AsyncWrite + Unpin)) -> Result<(), RunError> {
+    async fn run(&self, args: &[&str], output: &mut impl Write) -> Result<(), RunError> {
         let mut child = self
             .command()
             .args(args)
@@ -148,30 +190,14 @@ fn is_executable(file: &Path) -> bool {
     file.metadata().is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o111 != 0)
 }
 
-/// Many systems keep /tmp in memory.
-fn spool_directory() -> PathBuf {
-    let on_disk = PathBuf::from("/var/tmp");
-    if std::env::var_os("TMPDIR").is_none() && on_disk.is_dir() { on_disk } else { std::env::temp_dir() }
-}
-
-/// The kernel frees the file when this process exits, even if it is killed.
-pub fn unlinked_file() -> io::Result<File> {
-    let path = spool_directory().join(format!("swarmctl-{}", request_id().map_err(io::Error::other)?));
-    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
-    std::fs::remove_file(path).map(|()| file)
-}
-
-async fn copy(
-    mut pipe: impl AsyncRead + Unpin,
-    output: &mut (impl AsyncWrite + Unpin),
-) -> Result<(), RunError> {
+async fn copy(mut pipe: impl AsyncRead + Unpin, output: &mut impl Write) -> Result<(), RunError> {
     let mut buffer = Vec::with_capacity(CHUNK_BYTES);
     loop {
         let read = timeout(MAX_SILENCE, pipe.read_buf(&mut buffer)).await;
         if read.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(cannot_run)? == 0 {
-            return output.flush().await.map_err(RunError::Output);
+            return Ok(());
         }
-        output.write_all(&buffer).await.map_err(RunError::Output)?;
+        output.write_all(&buffer).map_err(RunError::Output)?;
         buffer.clear();
     }
 }

@@ -1,16 +1,19 @@
 //! Commands about the images that the cluster stores. `stack deploy` uses the upload too.
 
-mod digest_cache;
+mod cache;
 mod docker;
+mod export;
 mod local;
+mod parts;
 pub mod platform;
 mod progress;
 mod push;
 mod upload;
 
-pub use docker::{LocalDocker, unlinked_file};
-pub use local::{Archive, LocalImage};
-pub use push::{Destination, claim, keep_alive, push, push_archive};
+pub use docker::LocalDocker;
+pub use export::{Export, unlinked_file};
+pub use local::LocalImage;
+pub use push::{Destination, claim, keep_alive, push, push_export};
 
 use crate::args::image::{ImageCommand, ImageLsArgs, ImageRmArgs};
 use crate::args::output::Format;

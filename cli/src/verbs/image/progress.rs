@@ -25,7 +25,7 @@ pub struct Progress {
     fewest_missing: usize,
     /// Compressed, in all attempts.
     sent_bytes: u64,
-    /// This attempt has read `read_bytes` of the `missing_bytes` in the archive.
+    /// This attempt has read `read_bytes` of the `missing_bytes` in the export.
     read_bytes: u64,
     missing_bytes: u64,
 }

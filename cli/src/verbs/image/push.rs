@@ -1,16 +1,16 @@
 //! Makes the cluster store a local image. Every step is idempotent, so an attempt that finds the cluster unavailable is repeated.
 
 use super::docker::LocalDocker;
-use super::local::{Archive, LocalImage};
+use super::export::Export;
+use super::local::LocalImage;
 use super::platform::{check_runs_somewhere, node_platforms};
 use super::progress::Progress;
-use super::upload::upload;
+use super::upload::{Contents, upload};
 use crate::args::image::ImagePushArgs;
 use crate::client::{Client, DEADLINE, call, request_id};
 use crate::error::{CliError, exit};
 use crate::stdio::print;
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::time::Duration;
 use swarm_model::{Backoff, ImageRef, Platform};
 use swarm_proto::v1;
@@ -31,11 +31,6 @@ pub struct Destination<'a> {
     pub is_kept: bool,
 }
 
-enum Contents<'c> {
-    InDocker(&'c mut LocalImage),
-    Packed(&'c Arc<Archive>),
-}
-
 /// `image push`.
 pub async fn run(client: &Client, args: ImagePushArgs) -> Result<(), CliError> {
     let docker = LocalDocker::find()?;
@@ -45,8 +40,9 @@ pub async fn run(client: &Client, args: ImagePushArgs) -> Result<(), CliError> {
     })?;
     let own_stack = call(client.control().get_cluster(v1::GetClusterRequest {})).await?.deployer_stack;
     let stack = args.stack.as_deref().or(Some(own_stack.as_str())).filter(|stack| !stack.is_empty());
-    let mut image = LocalImage::new(&docker, &args.image, &found.id);
-    choose_platform(client, &mut image, Platform { os: found.os, architecture: found.architecture }).await?;
+    let platform = found.platform();
+    let mut image = LocalImage::new(&docker, &args.image, &found.id.clone(), Some(found));
+    choose_platform(client, &mut image, platform).await?;
     let reference = push(client, &mut image, Destination { stack, name, is_kept: true }).await?;
     print(&format!("{reference}\n"))
 }
@@ -82,15 +78,10 @@ pub async fn push(
 }
 
 /// Uploads an image that does not come from Docker. Prints only the progress of a slow upload.
-pub async fn push_archive(
-    client: &Client,
-    archive: &Arc<Archive>,
-    stack: &str,
-    name: &str,
-) -> Result<(), CliError> {
-    let reference = ImageRef::new(Some(stack), name, archive.image.config.digest);
+pub async fn push_export(client: &Client, export: &Export, stack: &str, name: &str) -> Result<(), CliError> {
+    let reference = ImageRef::new(Some(stack), name, export.config.digest);
     let destination = Destination { stack: Some(stack), name, is_kept: false };
-    store(client, Contents::Packed(archive), &reference, destination).await.map(drop)
+    store(client, Contents::Packed(export), &reference, destination).await.map(drop)
 }
 
 async fn store(
@@ -131,11 +122,7 @@ async fn attempt(
         return Ok(());
     }
     let request = v1::PushImage { stack: stack.unwrap_or_default().into(), name: name.into(), is_kept };
-    let archive = match contents {
-        Contents::InDocker(image) => image.archive().await?,
-        Contents::Packed(archive) => Arc::clone(archive),
-    };
-    upload(client, request, &archive, progress).await
+    upload(client, request, contents, progress).await
 }
 
 /// Keeps restarting the retention of those images that the cluster has. The next round makes up for a failed request.

@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 const RECENT_ATTRIBUTES: [&str; 5] = ["entitlements", "extra-hosts", "network", "shm-size", "ulimits"];
 /// Bake builds this group if its command line names no target.
 const GROUP: &str = "default";
-/// Managers reject zstd, in which a base image or the build cache may hold a layer.
-const LOADED: &str = "type=docker,compression=gzip,force-compression=true";
+/// Managers reject zstd, in which a base image or the build cache may hold a layer. No container starts from the image here, so the
+/// containerd image store need not unpack it. It does so anyway before Docker 29.
+const LOADED: &str = "type=docker,compression=gzip,force-compression=true,unpack=false";
 /// Includes the earlier stages. Some registries reject the index that BuildKit wrote by default before 0.21.
 const CACHE_EXPORT: &str = "mode=max,image-manifest=true,oci-mediatypes=true";
 /// An image's history has the time of each step. A cache keeps one time for equal layers, such as empty ones, so a fully cached build

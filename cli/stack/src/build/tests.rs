@@ -75,7 +75,10 @@ fn identical_builds_and_users_of_their_image_share_a_target() {
          c: {image: 'app:latest'}, default: {build: other}}"]);
     assert_eq!(Vec::from_iter(bake.tags().keys()), ["a", "default_"]);
     assert_eq!(targets["a"]["context"], "/srv");
-    assert_eq!(targets["a"]["output"], json!(["type=docker,compression=gzip,force-compression=true"]));
+    assert_eq!(
+        targets["a"]["output"],
+        json!(["type=docker,compression=gzip,force-compression=true,unpack=false"])
+    );
     let stack =
         load(BuildPolicy::Always, &["services: {a: {build: ., image: app}, c: {image: app}}"]).unwrap();
     assert!(stack.services.iter().all(|service| service.source == ImageSource::Build("a".into())));

@@ -1,10 +1,14 @@
-//! Finds executables in the file system that an image's layers add up to. A layer is read only if those above it lack a path.
+//! Finds executables in the file system that an image's layers add up to.
+//!
+//! A layer is needed only if those above it lack a path, and if no earlier search has looked for that path in it.
 
-use super::{SavedImage, SavedLayer};
+use super::SavedLayer;
 use flate2::bufread::MultiGzDecoder;
-use std::collections::HashMap;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, HashMap};
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::path::{Component, Path, PathBuf};
+use swarm_model::Digest;
 use tar::{Archive, EntryType};
 
 /// Both limits are those of Linux.
@@ -14,7 +18,7 @@ const BUFFER_BYTES: usize = 256 * 1024;
 const WHITEOUT_PREFIX: &str = ".wh.";
 const OPAQUE_MARKER: &str = ".wh..wh..opq";
 
-#[derive(Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 enum Inode {
     Directory,
     Symlink(PathBuf),
@@ -26,20 +30,58 @@ enum Inode {
 /// By absolute path.
 type Listing = HashMap<PathBuf, Inode>;
 
-pub struct Files<R> {
-    archive: R,
-    /// Highest first.
-    layers: Vec<(SavedLayer, Option<Listing>)>,
+#[derive(Clone, Serialize, Deserialize)]
+enum Lookup {
+    Found(Inode),
+    /// The layer hides what the lower ones have at the path.
+    Removed,
+    Absent,
 }
 
-impl<R: Read + Seek> Files<R> {
-    pub fn new(image: &SavedImage, archive: R) -> Self {
-        let layers = image.config.layers.iter().rev().filter_map(|digest| image.layers.get(digest));
-        Self { archive, layers: layers.map(|layer| (*layer, None)).collect() }
+/// What searches have found in one layer. It depends only on the layer's content, so it can be stored under the layer's digest.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Lookups(BTreeMap<PathBuf, Lookup>);
+
+/// The search must be repeated after [`Files::read_layer`] for this layer.
+#[derive(Debug, PartialEq, Eq)]
+pub struct UnreadLayer(pub Digest);
+
+pub struct Files {
+    /// Highest first.
+    layers: Vec<Digest>,
+    lookups: BTreeMap<Digest, Lookups>,
+    listings: HashMap<Digest, Listing>,
+}
+
+impl Files {
+    /// `layers` has the lowest first. `earlier` may have the results of searches in any image.
+    pub fn new(layers: &[Digest], earlier: &BTreeMap<Digest, Lookups>) -> Self {
+        let lookups = layers.iter().map(|layer| (*layer, earlier.get(layer).cloned().unwrap_or_default()));
+        Self {
+            layers: layers.iter().rev().copied().collect(),
+            lookups: lookups.collect(),
+            listings: HashMap::new(),
+        }
+    }
+
+    /// Has an entry for each layer of the image.
+    pub fn into_lookups(self) -> BTreeMap<Digest, Lookups> {
+        self.lookups
+    }
+
+    /// Blocks.
+    pub fn read_layer(
+        &mut self,
+        digest: Digest,
+        archive: impl Read + Seek,
+        layer: SavedLayer,
+    ) -> io::Result<()> {
+        self.listings.insert(digest, list_layer(archive, layer)?);
+        Ok(())
     }
 
     /// The first bytes of the executable at this path.
-    pub fn head(&mut self, path: &Path) -> io::Result<Option<Vec<u8>>> {
+    pub(super) fn head(&mut self, path: &Path) -> Result<Option<Vec<u8>>, UnreadLayer> {
         let mut path = path.to_owned();
         for _ in 0..MAX_SYMLINKS {
             match self.walk(&path)? {
@@ -52,7 +94,7 @@ impl<R: Read + Seek> Files<R> {
     }
 
     /// Stops at the first symlink, and returns it with the whole path that remains to be walked.
-    fn walk(&mut self, path: &Path) -> io::Result<Option<Inode>> {
+    fn walk(&mut self, path: &Path) -> Result<Option<Inode>, UnreadLayer> {
         let mut current = PathBuf::from("/");
         let mut found = None;
         let mut rest = path.components();
@@ -70,17 +112,27 @@ impl<R: Read + Seek> Files<R> {
         Ok(found)
     }
 
-    fn find(&mut self, path: &Path) -> io::Result<Option<Inode>> {
-        for (layer, listing) in &mut self.layers {
-            let listing = match listing {
-                Some(listing) => listing,
-                None => listing.insert(read_layer(&mut self.archive, *layer)?),
-            };
-            if listing.contains_key(path) || path.ancestors().any(|path| hides_lower_layers(listing, path)) {
-                return Ok(listing.get(path).cloned());
+    fn find(&mut self, path: &Path) -> Result<Option<Inode>, UnreadLayer> {
+        for layer in &self.layers {
+            let Lookups(known) = self.lookups.entry(*layer).or_default();
+            if let Some(listing) = self.listings.get(layer) {
+                known.insert(path.to_owned(), look_up(listing, path));
+            }
+            match known.get(path).ok_or(UnreadLayer(*layer))? {
+                Lookup::Found(inode) => return Ok(Some(inode.clone())),
+                Lookup::Removed => break,
+                Lookup::Absent => {}
             }
         }
         Ok(None)
+    }
+}
+
+fn look_up(listing: &Listing, path: &Path) -> Lookup {
+    match listing.get(path) {
+        Some(inode) => Lookup::Found(inode.clone()),
+        None if path.ancestors().any(|path| hides_lower_layers(listing, path)) => Lookup::Removed,
+        None => Lookup::Absent,
     }
 }
 
@@ -91,7 +143,7 @@ fn hides_lower_layers(listing: &Listing, path: &Path) -> bool {
         || listing.get(path).is_some_and(|inode| !matches!(inode, Inode::Directory))
 }
 
-fn read_layer(archive: &mut (impl Read + Seek), layer: SavedLayer) -> io::Result<Listing> {
+fn list_layer(mut archive: impl Read + Seek, layer: SavedLayer) -> io::Result<Listing> {
     archive.seek(SeekFrom::Start(layer.extent.offset))?;
     let mut content = BufReader::with_capacity(BUFFER_BYTES, archive.take(layer.extent.size));
     if layer.is_gzip {

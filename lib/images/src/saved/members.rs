@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::{Read, Seek, SeekFrom};
 use tar::{EntryType, Header, PaxExtensions};
 
-const BLOCK_BYTES: u64 = 512;
+pub const BLOCK_BYTES: u64 = 512;
 /// An archive has up to four members for each layer of each platform.
 const MAX_MEMBERS: usize = 16_384;
 /// The limit of `manifest.json` and of an extended header.

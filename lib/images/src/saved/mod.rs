@@ -3,11 +3,14 @@
 mod files;
 mod members;
 mod program;
+mod sparse;
 #[cfg(test)]
 mod tests;
 
+pub use files::{Files, Lookups, UnreadLayer};
 pub use members::Extent;
 pub use program::{ForeignProgram, Launch};
+pub use sparse::SparseArchive;
 
 use crate::{ConfigError, ImageConfig};
 use members::{MAX_METADATA_BYTES, Members};
@@ -78,13 +81,20 @@ impl SavedImage {
         for &digest in &config.layers {
             let extent = paths.next().and_then(|path| members.find(path));
             let extent = extent.ok_or(SavedError::MissingLayer(digest))?;
-            let magic = extent.read(&mut archive, ZSTD_MAGIC.len())?;
-            if magic == ZSTD_MAGIC {
-                return Err(SavedError::Zstd(digest));
-            }
-            layers.insert(digest, SavedLayer { extent, is_gzip: magic.starts_with(GZIP_MAGIC) });
+            layers.insert(digest, SavedLayer::read(&mut archive, extent, digest)?);
         }
         Ok(Self { config, config_json, layers })
+    }
+}
+
+impl SavedLayer {
+    /// Detects the compression of the layer with this digest.
+    pub fn read(mut archive: impl Read + Seek, extent: Extent, digest: Digest) -> Result<Self, SavedError> {
+        let magic = extent.read(&mut archive, ZSTD_MAGIC.len())?;
+        if magic == ZSTD_MAGIC {
+            return Err(SavedError::Zstd(digest));
+        }
+        Ok(Self { extent, is_gzip: magic.starts_with(GZIP_MAGIC) })
     }
 }
 

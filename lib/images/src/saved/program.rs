@@ -1,10 +1,8 @@
 //! Compares the CPU of the program that a container starts with the image's platform. A builder labels an image with the platform that it was
 //! asked for, whatever the files are. Other binaries do not count, because toolchains and packages ship them for many CPUs.
 
-use super::SavedImage;
-use super::files::Files;
+use super::files::{Files, UnreadLayer};
 use serde::Deserialize;
-use std::io::{Read, Seek};
 use std::path::{Path, PathBuf};
 
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -39,6 +37,7 @@ pub struct ForeignProgram {
 
 #[derive(Deserialize)]
 struct Document {
+    architecture: String,
     config: Option<Defaults>,
 }
 
@@ -51,19 +50,24 @@ struct Defaults {
     working_dir: Option<String>,
 }
 
-impl SavedImage {
-    /// Blocks. A program that cannot be found or read passes, because a mount may provide it.
+impl Files {
+    /// A program that cannot be found passes, because a mount may provide it.
     pub fn foreign_program(
-        &self,
-        archive: impl Read + Seek,
-        launches: Vec<Launch>,
-    ) -> Option<ForeignProgram> {
-        let (_, label) = MACHINES.into_iter().find(|(_, name)| *name == self.config.platform.architecture)?;
-        let defaults = serde_json::from_slice::<Document>(&self.config_json).ok()?.config.unwrap_or_default();
-        let mut files = Files::new(self, archive);
+        &mut self,
+        config_json: &[u8],
+        launches: &[Launch],
+    ) -> Result<Option<ForeignProgram>, UnreadLayer> {
+        let Ok(Document { architecture, config }) = serde_json::from_slice(config_json) else {
+            return Ok(None);
+        };
+        if !MACHINES.iter().any(|(_, name)| *name == architecture) {
+            return Ok(None);
+        }
+        let launches = launches.iter().map(|launch| launch.clone().over(config.clone().unwrap_or_default()));
         launches
-            .into_iter()
-            .find_map(|launch| launch.over(defaults.clone()).foreign_program(&mut files, label))
+            .map(|launch| launch.foreign_program(self, &architecture))
+            .find_map(Result::transpose)
+            .transpose()
     }
 }
 
@@ -82,42 +86,39 @@ impl Launch {
         self
     }
 
-    fn foreign_program(&self, files: &mut Files<impl Read + Seek>, label: &str) -> Option<ForeignProgram> {
+    fn foreign_program(&self, files: &mut Files, label: &str) -> Result<Option<ForeignProgram>, UnreadLayer> {
         let words = self.entrypoint.iter().chain(&self.command);
         let mut line: Vec<String> = words.skip_while(|word| word.is_empty()).cloned().collect();
         for _ in 0..MAX_PROGRAMS {
-            let (path, head) = self.find(files, line.first()?)?;
+            let Some(program) = line.first() else { break };
+            let Some((path, head)) = self.find(files, program)? else { break };
             if let Some(script) = head.strip_prefix(b"#!") {
-                line = String::from_utf8_lossy(script)
-                    .lines()
-                    .next()?
-                    .split_whitespace()
-                    .map(String::from)
-                    .collect();
+                let script = String::from_utf8_lossy(script);
+                line = script.lines().take(1).flat_map(str::split_whitespace).map(String::from).collect();
                 continue;
             }
-            let architecture = elf_architecture(&head)?;
+            let Some(architecture) = elf_architecture(&head) else { break };
             if architecture != label && !matches!((architecture, label), ("386", "amd64") | ("arm", "arm64"))
             {
-                return Some(ForeignProgram { path, architecture });
+                return Ok(Some(ForeignProgram { path, architecture }));
             }
-            line = wrapped_command(&line)?;
+            line = wrapped_command(&line).unwrap_or_default();
         }
-        None
+        Ok(None)
     }
 
     /// Returns the program's path and its first bytes.
-    fn find(&self, files: &mut Files<impl Read + Seek>, program: &str) -> Option<(PathBuf, Vec<u8>)> {
+    fn find(&self, files: &mut Files, program: &str) -> Result<Option<(PathBuf, Vec<u8>)>, UnreadLayer> {
         let search_path =
             self.env.iter().find_map(|entry| entry.strip_prefix("PATH=")).unwrap_or(DEFAULT_PATH);
         let directories = if program.contains('/') { "" } else { search_path };
         for directory in directories.split(':') {
             let path = Path::new("/").join(&self.directory).join(directory).join(program);
-            if let Some(head) = files.head(&path).ok()? {
-                return Some((path, head));
+            if let Some(head) = files.head(&path)? {
+                return Ok(Some((path, head)));
             }
         }
-        None
+        Ok(None)
     }
 }
 

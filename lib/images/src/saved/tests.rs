@@ -1,7 +1,7 @@
 use super::*;
 use crate::sha256;
 use serde_json::json;
-use std::io::Cursor;
+use std::io::{Cursor, Write};
 use tar::{Builder, EntryType, Header};
 
 const LAYER: &[u8] = b"content";
@@ -73,6 +73,21 @@ fn archive_that_is_cut_anywhere_is_rejected() {
     }
 }
 
+#[test]
+fn sparse_copy_lacks_only_the_content_of_unneeded_layers() {
+    let path = format!("blobs/sha256/{}", sha256(LAYER).hex());
+    let mut builder = with_layer(&[7; 600]);
+    append(&mut builder, EntryType::Regular, &path, LAYER);
+    let mut archive = finish(builder, &[&path]);
+    let mut sparse = SparseArchive::new(Cursor::new(Vec::new()), [sha256(LAYER), sha256(b"other")].into());
+    archive.chunks(100).try_for_each(|chunk| sparse.write_all(chunk)).unwrap();
+    let (copy, omitted) = sparse.finish();
+    assert_eq!(omitted, [sha256(LAYER)].into());
+    let offset = layer_of(&archive).unwrap().extent.offset as usize;
+    archive[offset..][..LAYER.len()].fill(0);
+    assert_eq!(copy.into_inner(), archive);
+}
+
 /// Each file is `PATH>SYMLINK`, `PATH=ELF_MACHINE` or `PATH=TEXT`.
 fn layer_with(files: &str) -> Vec<u8> {
     let mut builder = Builder::new(crate::compress(Vec::new()));
@@ -93,20 +108,37 @@ fn layer_with(files: &str) -> Vec<u8> {
     builder.into_inner().unwrap().finish().unwrap()
 }
 
-/// The image is for amd64, and its own command is `app`.
-fn is_foreign(layers: &[&str], command: &[&str]) -> bool {
-    let mut builder = Builder::new(Vec::new());
+/// The image is for amd64, and its own command is `app`. Also returns how many layers were read.
+fn search(layers: &[&str], command: &[&str], earlier: &mut BTreeMap<Digest, Lookups>) -> (bool, usize) {
     let digests = Vec::from_iter(layers.iter().map(|files| sha256(files.as_bytes())));
-    for (files, digest) in layers.iter().zip(&digests) {
-        append(&mut builder, EntryType::Regular, &digest.to_string(), &layer_with(files));
+    let config = json!({"architecture": "amd64", "config": {"Cmd": ["app"]}}).to_string();
+    let launches =
+        [Launch { command: command.iter().map(ToString::to_string).collect(), ..Launch::default() }];
+    let mut files = Files::new(&digests, earlier);
+    let mut reads = 0;
+    while let Err(UnreadLayer(digest)) = files.foreign_program(config.as_bytes(), &launches) {
+        let content = layer_with(layers[digests.iter().position(|other| *other == digest).unwrap()]);
+        let layer = SavedLayer { extent: Extent { offset: 0, size: content.len() as u64 }, is_gzip: true };
+        files.read_layer(digest, Cursor::new(content), layer).unwrap();
+        reads += 1;
     }
-    let config = json!({"os": "linux", "architecture": "amd64", "rootfs": {"diff_ids": digests}, "config": {"Cmd": ["app"]}});
-    let manifest = json!([{"Config": "c.json", "Layers": digests}]);
-    append(&mut builder, EntryType::Regular, "c.json", config.to_string().as_bytes());
-    append(&mut builder, EntryType::Regular, "manifest.json", manifest.to_string().as_bytes());
-    let mut archive = Cursor::new(builder.into_inner().unwrap());
-    let launch = Launch { command: command.iter().map(ToString::to_string).collect(), ..Launch::default() };
-    SavedImage::read(&mut archive).unwrap().foreign_program(archive, vec![launch]).is_some()
+    let found = files.foreign_program(config.as_bytes(), &launches).unwrap();
+    earlier.extend(files.into_lookups());
+    (found.is_some(), reads)
+}
+
+fn is_foreign(layers: &[&str], command: &[&str]) -> bool {
+    search(layers, command, &mut BTreeMap::new()).0
+}
+
+#[test]
+fn later_search_reads_only_new_layers_unless_it_looks_for_another_path() {
+    let earlier = &mut BTreeMap::new();
+    let base = "bin/app=183, bin/other=62";
+    assert_eq!(search(&[base, "page=one"], &[], earlier), (true, 2));
+    assert_eq!(search(&[base, "page=two"], &[], earlier), (true, 1));
+    assert_eq!(search(&[base, "bin/app=62"], &[], earlier), (false, 1));
+    assert_eq!(search(&[base, "page=two"], &["other"], earlier), (false, 2));
 }
 
 #[test]

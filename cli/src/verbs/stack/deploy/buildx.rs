@@ -8,9 +8,10 @@ use crate::verbs::image::{LocalDocker, LocalImage, platform};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
-use std::io;
+use std::path::PathBuf;
 use std::process::{Output, Stdio};
 use std::time::Duration;
+use std::{env, fs, io};
 use swarm_images::Launch;
 use swarm_model::Platform;
 use swarm_stack::Bake;
@@ -50,24 +51,22 @@ impl Buildx {
         &self,
         launches: impl Fn(&str) -> Vec<Launch>,
     ) -> Result<BTreeMap<String, LocalImage>, CliError> {
-        let (help, can_execute) =
-            tokio::join!(self.output(&["buildx", "bake", "--help"]), self.check_platforms());
-        // A buildx without this flag allows everything. Without buildx, Docker prints its own help.
-        let knows_allow = help.is_some_and(|help| help.contains("--allow"));
-        if !knows_allow && self.output(&["buildx", "version"]).await.is_none() {
-            return Err(CliError::Failed("building images requires Docker's buildx plugin".into())
-                .with_help(INSTALL_HELP));
-        }
+        let is_native = self.bake.executed_platforms().keys().all(|wanted| is_of_this_machine(wanted));
+        let (allowed, can_execute) = tokio::join!(self.allow_flags(), async {
+            if is_native { Ok(()) } else { self.check_platforms().await }
+        });
+        let allowed = allowed?;
         can_execute?;
         self.check_attributes().await?;
         let mut command = self.docker.command();
         // With attestations, the containerd image store would get a new image from every build.
-        command.args(["buildx", "bake", "--provenance=false", "--sbom=false"]);
-        if knows_allow {
-            command.args(self.bake.allowed().map(|privilege| format!("--allow={privilege}")));
-        }
+        command.args(["buildx", "bake", "--provenance=false", "--sbom=false"]).args(allowed);
         let ran = self.run_with_definition(command.stdout(io::stderr())).await;
         if !ran.map_err(|e| CliError::Failed(format!("cannot run `docker`: {e}")))?.status.success() {
+            if is_native {
+                // The engine may be on another machine.
+                self.check_platforms().await?;
+            }
             return Err(CliError::Failed("the build failed, so nothing was changed".into()));
         }
         let mut images = BTreeMap::new();
@@ -76,6 +75,22 @@ impl Buildx {
                 .insert(target.clone(), LocalImage::built(&self.docker, target, tag, launches(target)).await);
         }
         Ok(images)
+    }
+
+    /// Fails without buildx. Each start of buildx takes about as long as the upload of a small layer, so the usual build asks it nothing.
+    async fn allow_flags(&self) -> Result<Vec<String>, CliError> {
+        let flags = self.bake.allowed().filter(|privilege| !is_allowed_by_default(privilege));
+        let flags = Vec::from_iter(flags.map(|privilege| format!("--allow={privilege}")));
+        if flags.is_empty() && is_buildx_in_usual_directory() {
+            return Ok(flags);
+        }
+        // A buildx without this flag allows everything. Without buildx, Docker prints its own help.
+        if self.output(&["buildx", "bake", "--help"]).await.is_some_and(|help| help.contains("--allow")) {
+            return Ok(flags);
+        }
+        self.output(&["buildx", "version"]).await.map(|_| Vec::new()).ok_or_else(|| {
+            CliError::Failed("building images requires Docker's buildx plugin".into()).with_help(INSTALL_HELP)
+        })
     }
 
     /// Does nothing once a call has finished.
@@ -159,6 +174,23 @@ impl Buildx {
         let output = timeout(DEADLINE, command.output()).await.ok()?.ok()?;
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
     }
+}
+
+/// Bake may read below its working directory.
+fn is_allowed_by_default(privilege: &str) -> bool {
+    let path = privilege.strip_prefix("fs.read=").and_then(|path| fs::canonicalize(path).ok());
+    path.zip(fs::canonicalize(".").ok()).is_some_and(|(path, directory)| path.starts_with(directory))
+}
+
+fn is_buildx_in_usual_directory() -> bool {
+    let of_user =
+        env::var_os("DOCKER_CONFIG").map(PathBuf::from).or_else(|| Some(env::home_dir()?.join(".docker")));
+    let mut directories = of_user.into_iter().chain(["/usr/libexec/docker".into()]);
+    directories.any(|directory| directory.join("cli-plugins/docker-buildx").is_file())
+}
+
+fn is_of_this_machine(wanted: &str) -> bool {
+    platform::parse(wanted).runs_on(&Platform { os: "linux".into(), architecture: env::consts::ARCH.into() })
 }
 
 /// Reads the output of `docker buildx inspect`. `None` for the other drivers, which have emulators of their own that they do not list.

@@ -177,7 +177,7 @@ impl<'b> BuiltImages<'b> {
         let identity = image.identify().await?;
         // The temporary directory needs room for only one export.
         if has_several {
-            image.drop_archive();
+            image.drop_export();
         }
         Ok(identity)
     }

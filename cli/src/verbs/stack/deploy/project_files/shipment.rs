@@ -5,13 +5,12 @@ use crate::client::Client;
 use crate::error::CliError;
 use crate::render::words::binary_size;
 use crate::stdio::say;
-use crate::verbs::image::{Archive, push_archive, unlinked_file};
+use crate::verbs::image::{Export, push_export, unlinked_file};
 use crate::verbs::stack::deploy::identity_files::has_identity;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use swarm_images::project_files::{MountPoint, Packed, Sealed, pack};
 use swarm_model::{ImageRef, Platform};
 use swarm_proto::v1;
@@ -26,7 +25,7 @@ pub struct Shipment {
     /// Likewise. `None` drops the copy that the service has.
     copies: BTreeMap<(String, String), Option<BindCopy>>,
     /// Each with the name of its image.
-    archives: BTreeMap<ImageRef, (String, Arc<Archive>)>,
+    archives: BTreeMap<ImageRef, (String, Export)>,
     notes: Vec<String>,
 }
 
@@ -107,7 +106,7 @@ impl Shipment {
         if let Entry::Vacant(entry) = self.archives.entry(reference.clone()) {
             let mut file = unlinked_file()?;
             file.write_all(&layer)?;
-            entry.insert((name, Arc::new(Archive { file, image })));
+            entry.insert((name, Export::of_archive(file, image)));
         }
         Ok(ProjectFiles { image: reference, key: FilesKey(key), path: path.name.clone() })
     }
@@ -152,7 +151,7 @@ impl Shipment {
 
     pub async fn upload(&self, client: &Client, stack: &str) -> Result<(), CliError> {
         for (name, archive) in self.archives.values() {
-            let pushed = push_archive(client, archive, stack, name).await;
+            let pushed = push_export(client, archive, stack, name).await;
             pushed.map_err(|e| {
                 e.with_context("no service was changed, because the upload of project files failed")
             })?;
