@@ -22,8 +22,10 @@ mod slow {
             let admin = web_project(w, client, DATA)?.connect(manager, ADMIN)?;
             let deployer =
                 Project::new(client, w.dir(), "ci")?.connect(manager, "ci --role deployer --stack shop")?;
-            push_page(&admin, "saved")?;
+            // Each user has a cache, and saves the image once.
+            admin.build("web")?;
             deployer.ctl(PUSH)?.ok()?;
+            push_page(&admin, "saved")?;
             push_page(&admin, "compressed once")?;
             let before = (loopback_bytes(client)?, count_events(&engine, "save")?);
             push_page(&admin, "alone")?;

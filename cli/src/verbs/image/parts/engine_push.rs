@@ -78,7 +78,7 @@ impl EnginePush {
         let registry = Registry::bind(declared, self.max_bytes).await?;
         tokio::select! {
             pushed = self.push_to(&registry) => pushed?,
-            error = registry.serve() => return Err(error),
+            served = registry.serve() => match served? {},
         }
         Ok(registry.finish())
     }

@@ -2,7 +2,7 @@
 
 use super::{MAX_MANIFEST_BYTES, Manifest};
 use crate::verbs::image::export::unlinked_file;
-use futures::StreamExt;
+use futures::stream::{FuturesUnordered, StreamExt};
 use http::header::{CONTENT_LENGTH, LOCATION, RANGE};
 use http::response::Builder;
 use http::{Method, Request, Response, StatusCode};
@@ -12,6 +12,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::fs::File;
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -81,15 +82,14 @@ impl Registry {
     }
 
     /// Returns when a request fails, because the engine would repeat it for a minute.
-    pub async fn serve(&self) -> io::Error {
-        let mut connections = futures::stream::FuturesUnordered::new();
+    pub async fn serve(&self) -> io::Result<Infallible> {
+        let mut connections = FuturesUnordered::new();
         loop {
             tokio::select! {
-                accepted = self.listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
-                    Ok((stream, _)) => connections.push(self.serve_connection(stream)),
-                    Err(error) => return error,
-                },
-                Some(Err(error)) = connections.next() => return error,
+                accepted = self.listener.accept(), if connections.len() < MAX_CONNECTIONS => {
+                    connections.push(self.serve_connection(accepted?.0));
+                }
+                Some(served) = connections.next() => served?,
             }
         }
     }
@@ -209,7 +209,7 @@ fn parse<T: std::str::FromStr>(text: &str) -> io::Result<T> {
 #[cfg(test)]
 #[tokio::test]
 async fn upload_beyond_the_limit_ends_the_push() {
-    use tokio::io::AsyncWriteExt;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let registry = Registry::bind(Declared::Only(BTreeSet::new()), 4).await.unwrap();
     assert!(registry.address.ip().is_loopback());
     let uploads = format!("/v2/{REPOSITORY}/blobs/uploads");
@@ -217,7 +217,15 @@ async fn upload_beyond_the_limit_ends_the_push() {
         "POST {uploads}/ HTTP/1.1\r\n\r\nPATCH {uploads}/0 HTTP/1.1\r\nContent-Length: 5\r\n\r\n12345"
     );
     let mut stream = TcpStream::connect(registry.address).await.unwrap();
-    stream.write_all(requests.as_bytes()).await.unwrap();
-    super::unless_silent(async { io::Result::Ok(registry.serve().await) }).await.unwrap();
+    let send = async {
+        // The end of another connection must not stall this one.
+        let mut other = TcpStream::connect(registry.address).await?;
+        other.shutdown().await?;
+        other.read_to_end(&mut Vec::new()).await?;
+        stream.write_all(requests.as_bytes()).await
+    };
+    let (served, sent) = tokio::join!(super::unless_silent(registry.serve()), send);
+    sent.unwrap();
+    assert_ne!(served.unwrap_err().kind(), io::ErrorKind::TimedOut);
     assert_eq!(registry.upload(0).unwrap().metadata().unwrap().len(), 0);
 }

@@ -52,11 +52,10 @@ impl Buildx {
         launches: impl Fn(&str) -> Vec<Launch>,
     ) -> Result<BTreeMap<String, LocalImage>, CliError> {
         let is_native = self.bake.executed_platforms().keys().all(|wanted| is_of_this_machine(wanted));
-        let (allowed, can_execute) = tokio::join!(self.allow_flags(), async {
-            if is_native { Ok(()) } else { self.check_platforms().await }
-        });
-        let allowed = allowed?;
-        can_execute?;
+        let allowed = self.allow_flags().await?;
+        if !is_native {
+            self.check_platforms().await?;
+        }
         self.check_attributes().await?;
         let mut command = self.docker.command();
         // With attestations, the containerd image store would get a new image from every build.
