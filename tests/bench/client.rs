@@ -85,6 +85,13 @@ impl Client {
         self.wait(ControlClient::new(self.channel.clone()).update_node(request)).map(drop)
     }
 
+    /// When the cluster last recorded an image.
+    pub fn last_pushed_ms(&self) -> Result<u64> {
+        let mut control = ControlClient::new(self.channel.clone());
+        let images = self.wait(control.list_images(v1::ListImagesRequest {}))?.images;
+        images.iter().map(|image| image.pushed_ms).max().context("the cluster has no image")
+    }
+
     /// The nodes as this manager lists them.
     pub fn nodes(&self) -> Result<Vec<v1::Node>> {
         let mut control = ControlClient::new(self.channel.clone());

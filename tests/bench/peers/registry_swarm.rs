@@ -52,11 +52,16 @@ impl RegistrySwarm {
     /// Builds and pushes this version, and updates a service to it.
     pub fn update(&self, project: &Project<'_>, version: &str, service: &str) -> Result<()> {
         self.push(project, version)?;
+        self.roll_out(project, version, service)
+    }
+
+    /// Updates a service to a version that has been pushed.
+    pub fn roll_out(&self, project: &Project<'_>, version: &str, service: &str) -> Result<()> {
         self.on_manager(project, &format!("service update --quiet --image {} {service}", self.image(version)))
     }
 
     /// The build adds no attestations, like that of `swarmctl`.
-    fn push(&self, project: &Project<'_>, version: &str) -> Result<()> {
+    pub fn push(&self, project: &Project<'_>, version: &str) -> Result<()> {
         let image = self.image(version);
         project.docker(&format!("buildx build --load --provenance=false --tag {image} ."))?.ok()?;
         project.docker(&format!("push {image}"))?.ok().map(drop)
