@@ -3,6 +3,8 @@
 mod slow {
     use super::super::{ADMIN, ANY_FAILURE, MB, form_with_engine, tags, wait_for_engine, web_project};
     use anyhow::{Result, ensure};
+    use std::fs;
+    use std::os::unix::fs::symlink;
     use swarm_tests::docker::{Engine, IMAGE, ImageStore};
     use swarm_tests::meter::Meter;
     use swarm_tests::project::{DOCKERFILE, Project};
@@ -22,10 +24,11 @@ mod slow {
             let admin = web_project(w, client, DATA)?.connect(manager, ADMIN)?;
             let deployer =
                 Project::new(client, w.dir(), "ci")?.connect(manager, "ci --role deployer --stack shop")?;
-            // Each user has a cache, and saves the image once.
+            // One person has both identities.
+            fs::create_dir(admin.path("../cache"))?;
+            symlink(admin.path("../cache"), deployer.path("../cache"))?;
             admin.build("web")?;
             deployer.ctl(PUSH)?.ok()?;
-            push_page(&admin, "saved")?;
             push_page(&admin, "compressed once")?;
             let before = (loopback_bytes(client)?, count_events(&engine, "save")?);
             push_page(&admin, "alone")?;
