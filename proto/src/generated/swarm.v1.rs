@@ -16753,7 +16753,7 @@ pub struct InfoResponse {
     /// why there is no session, the most useful error; empty: there is one
     #[prost(string, tag = "30")]
     pub session_error: ::prost::alloc::string::String,
-    /// "on", or "off: " and the reason; empty: not a member, or an older release
+    /// "on", or "off: " and the reason; only from the releases that had a fast path
     #[prost(string, tag = "31")]
     pub fast_path: ::prost::alloc::string::String,
     /// where other nodes reach the data path, if that is not data_path_addr
