@@ -24,7 +24,7 @@ pub fn config_digests() -> Cache<Digest> {
     Cache::of_user("image-digests.json")
 }
 
-/// What the CPU check has found in layers. It has an entry for each layer of the images that were checked.
+/// Caches the path lookups of the CPU check. Each layer of a checked image gets an entry, even an empty one.
 pub fn layer_lookups() -> Cache<Lookups> {
     Cache::of_user("layer-lookups.json")
 }

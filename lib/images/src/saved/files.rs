@@ -38,7 +38,7 @@ enum Lookup {
     Absent,
 }
 
-/// What searches have found in one layer. It depends only on the layer's content, so it can be stored under the layer's digest.
+/// The results of path lookups in one layer. They depend only on its content, so a cache can store them under its digest.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Lookups(BTreeMap<PathBuf, Lookup>);
 

@@ -193,7 +193,7 @@ fn new_remote_endpoint_costs_two_steps() {
 }
 
 #[test]
-fn programs_of_an_earlier_release_are_detached_before_anything_else_changes() {
+fn old_bpf_programs_are_detached_before_any_other_change() {
     let mut cluster = cluster();
     cluster.local(1, 1, &["10.0.1.2/24"]);
     let remote = cluster.endpoint(9, 1, 2, &["10.0.1.9/24"]);
